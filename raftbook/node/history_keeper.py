@@ -233,8 +233,8 @@ class HistoryKeeper:
             self._process = subprocess.Popen(  # noqa: ASYNC220, S603 (it takes a millisecond; Python runs our own module)
                 (sys.executable, *arguments), stdin=subprocess.DEVNULL, pass_fds=(other.fileno(),), env=environment
             )
-        reader, self._writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
         try:
+            reader, self._writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
             for _, told in self._waiting:
                 self._writer.write(told)
             self._tell(is_due=True)  # So that the process sees if its file lacks anything.
@@ -245,7 +245,7 @@ class HistoryKeeper:
                 for body in frames.feed(data):
                     self._hear(decode_from_history(body))
         finally:
-            self._writer.close()
+            (self._writer or own).close()
             self._writer = None
             self._has_asked_to_sync = False
             self._process.kill()  # It has ended, unless something failed here. The loop must not wait for it.

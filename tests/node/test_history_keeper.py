@@ -12,9 +12,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raftbook.errors import NotReadyError
+from raftbook.history.messages import Settings
 from raftbook.history.process import FILE_NAME
 from raftbook.history.questions import Find, Page
 from raftbook.json_format import command_from_fields
+from raftbook.node.history_keeper import HistoryKeeper
+from raftbook.state_machine import StateMachine
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.single_node import single_node
 
@@ -169,3 +172,11 @@ async def test_the_history_of_another_log_is_not_taken_for_its_own(tmp_path):
         async with asyncio.timeout(10):
             while len((await fills(service)).answers) != 20:  # noqa: ASYNC110 (nothing tells it)
                 await asyncio.sleep(0.1)
+
+
+async def test_a_node_that_ends_while_its_process_starts_leaves_no_process(tmp_path):
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine)
+    keeper.start(lambda _missing: None)
+    await asyncio.sleep(0)
+    await keeper.stop()
+    assert keeper._process.returncode is not None
