@@ -28,7 +28,7 @@ def _free_port() -> int:
 
 @asynccontextmanager
 async def single_node(data_dir: Path, **limits: int) -> AsyncIterator[NodeService]:
-    """The service of a cluster of one, ready; whatever would halt the process fails the test."""
+    """The service of a cluster of one, founded and ready; whatever would halt the process fails the test."""
     node = NodeConfig(id="n1", peer_address=f"127.0.0.1:{_free_port()}", api_address=f"127.0.0.1:{_free_port()}")
     cluster = ClusterConfig(name="test", data_dir=str(data_dir), durability=Durability.OS)
     all_limits = LimitsConfig(**{"storage_reserve_bytes": 1 << 20, **limits})
@@ -52,7 +52,7 @@ async def single_node(data_dir: Path, **limits: int) -> AsyncIterator[NodeServic
     service.start()
     try:
         async with asyncio.timeout(10):
-            while not service.ready:  # noqa: ASYNC110 - a node tells this by its state alone.
+            while not (service.ready and service.state.exchange.watermarks):  # noqa: ASYNC110 (no event tells it)
                 await asyncio.sleep(0.002)
         yield service
     finally:
