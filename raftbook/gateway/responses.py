@@ -44,7 +44,7 @@ _STATUS_OF_ERROR: Final[dict[type[RaftbookError], int]] = {
 def problem_json(error: RaftbookError) -> Json:
     """The members of a problem document, without its `type`."""
     problem = problem_of(error)
-    json: Json = {"title": problem.title, "status": problem.status, "detail": problem.detail, "code": problem.code}
+    json: Json = {"status": problem.status, "code": problem.code, "title": problem.title, "detail": problem.detail}
     if problem.retry_after_s is not None:
         json["retry_after_s"] = problem.retry_after_s
     return json | problem.members
@@ -89,5 +89,9 @@ def internal_error() -> ProblemError:
 
 def check_not_draining(service: NodeService) -> None:
     if service.draining:
-        detail = "the node is shutting down and takes nothing new; use another node"
-        raise ProblemError(503, "draining", detail, retry_after_s=1.0)
+        raise draining_problem()
+
+
+def draining_problem() -> ProblemError:
+    detail = "the node is shutting down and takes nothing new; use another node"
+    return ProblemError(503, "draining", detail, retry_after_s=1.0)

@@ -28,6 +28,7 @@ from starlette.types import ASGIApp, Message, Scope
 from structlog import get_logger
 
 from raftbook.errors import ProblemError
+from raftbook.gateway.responses import draining_problem
 from raftbook.node.client_connection import ClientConnection, ServerState, answer_head, last_answer
 from raftbook.node.client_quota import Share
 from raftbook.node.websocket_protocol import NodeWebSocketProtocol
@@ -35,7 +36,7 @@ from raftbook.node.websocket_protocol import NodeWebSocketProtocol
 _log = get_logger()
 
 QUIET_S: Final = 0.5
-"""A connection on which nothing has happened for so long may be closed without a last answer."""
+"""A server that shuts down ends a connection on which nothing has happened for this long."""
 
 LINGER_S: Final = 1.0
 """For a client to stop sending and read its last answer."""
@@ -235,8 +236,14 @@ class NodeHttpProtocol(ClientConnection):
             self._exchanges[-1].keep_alive = False
 
     def close_if_quiet(self) -> None:
-        if not self._exchanges and self.loop.time() - self.active_at >= QUIET_S:
+        if self._exchanges or self.transport.is_closing() or self.loop.time() - self.active_at < QUIET_S:
+            return
+        if self._is_over:
             self.transport.close()
+        else:
+            # A request may be on its way. Without this answer, its client could not know that nothing was taken.
+            self.active_at = self.loop.time()
+            self._end(draining_problem())
 
     def close_if_overdue(self) -> None:
         super().close_if_overdue()

@@ -119,7 +119,7 @@ def test_a_node_that_stood_still_while_it_left_takes_nobody_for_quiet():
     assert LAST_WORDS in answer
 
 
-async def test_connections_that_are_quiet_are_closed():
+async def test_quiet_connections_end_with_a_refusal_of_the_request_that_may_be_on_its_way():
     async with serving() as (server, listener):
         idle = [await asyncio.open_connection(*listener.getsockname()) for _ in range(3)]
         for reader, writer in idle[1:]:
@@ -128,7 +128,9 @@ async def test_connections_that_are_quiet_are_closed():
         await server.shutdown()
         assert time.monotonic() - began_at < http_server.DRAIN_S
         for reader, writer in idle:
-            assert await reader.read() == b""
+            answer = await reader.read()
+            assert answer.startswith(b"HTTP/1.1 503 ")
+            assert b'"code":"draining"' in answer
             writer.close()
 
 
