@@ -31,6 +31,7 @@ COMPILED: Final = (
     "raftbook/engine",
     "raftbook/state_machine.py",
     "raftbook/intake.py",
+    "raftbook/market_data/symbol_base.py",
     # An order's way in and its report's way out.
     "raftbook/json_format/fields.py",
     "raftbook/json_format/form_reader.py",

@@ -23,7 +23,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.journal import TRADES_KEPT
 from raftbook.errors import SnapshotError
 from raftbook.vocabulary import decode_snapshot, encode_snapshot
-from raftbook.vocabulary.event_bytes import EVENTS_VERSION, decode_events, decode_plain, encode_event, write_array_head
+from raftbook.vocabulary.event_bytes import EVENTS_VERSION, decode_plain, decode_trade, encode_event, write_array_head
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.snapshot_rows import TradesRow, read_row
 from raftbook.vocabulary.types import MAX_INTEGER, EventKind
@@ -131,7 +131,7 @@ class StateMachine:
         kept = [] if book is None else book.trades[-TRADES_KEPT:]
         if from_trade_id is None and limit is not None:
             kept = kept[max(0, len(kept) - limit) :]
-        trades = [trade for trade in decode_events(b"".join(kept), len(kept)) if isinstance(trade, Trade)]
+        trades = [decode_trade(trade) for trade in kept]
         if from_trade_id is not None:
             return [trade for trade in trades if trade.trade_id >= from_trade_id][:limit]
         return trades

@@ -110,7 +110,7 @@ THIRD_PARTY = {
     VOCABULARY: ("cbor2", "librt", "msgspec", "mypy_extensions"),
     ENGINE: ("librt", "mypy_extensions", "sortedcontainers"),
     INTAKE: (),
-    MARKET_DATA: ("msgspec", "sortedcontainers"),
+    MARKET_DATA: ("librt", "msgspec", "sortedcontainers"),
     JSON_FORMAT: ("librt", "msgspec", "mypy_extensions"),
     ORDER_FILES: ("msgspec", "python_calamine"),
     STATE_MACHINE: ("librt",),

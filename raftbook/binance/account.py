@@ -15,11 +15,11 @@ from raftbook.binance.shapes import MILLISECOND_NS, KnownOrder
 from raftbook.engine.settlement import Fees
 from raftbook.gateway.order_search import LIVE, Conditions, find_orders, known_count
 from raftbook.gateway.slices import Items
-from raftbook.history.items import decode_trade, ended_order_of
+from raftbook.history.items import ended_order_of
 from raftbook.history.questions import TAKER, Acceptances, Answer, Find, FindAcceptances, FindEnds, Page
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
-from raftbook.vocabulary.event_bytes import decode_order
+from raftbook.vocabulary.event_bytes import decode_order, decode_trade
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, AccountStatus, OrderStatus, Side

@@ -86,8 +86,7 @@ class AccountEvents:
                 yield from self._reports(event, instrument)
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
         if entry.may_change_balances(self.account, instruments):
-            events = (event for one in entry.executions for event in one.events)
-            assets |= dict.fromkeys(filter(None, self._received(events, instruments)))
+            assets |= dict.fromkeys(filter(None, self._received(entry.events, instruments)))
         if assets:
             time = entry.timestamp // MILLISECOND_NS
             balances = [self._balance(asset, feed) for asset in assets]

@@ -17,11 +17,11 @@ from raftbook.binance.shapes import MILLISECOND_NS, candle_to_json, flat_candle
 from raftbook.engine.journal import TRADES_KEPT
 from raftbook.engine.order_book import BookSide, OrderBook
 from raftbook.gateway.slices import Items
-from raftbook.history.items import decode_trade
 from raftbook.history.questions import Answer, Candles, Days, Find, FindCandles, FindDays, Page
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import average_price
 from raftbook.market_data.candles import CANDLE_INTERVALS, MINUTE_NS, Candle, Interval, joined
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER

@@ -21,11 +21,12 @@ from raftbook.engine.journal import TRADES_KEPT
 from raftbook.feed import Feed
 from raftbook.feed.channels import Snapshot
 from raftbook.gateway.slices import Items
-from raftbook.history.items import decode_trade, trade_id_of
+from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json
 from raftbook.json_format.views import levels_to_json
 from raftbook.market_data.candles import CANDLE_INTERVALS, Candle, candle_of, joined
 from raftbook.node.service import NodeService
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side

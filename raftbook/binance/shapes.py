@@ -6,11 +6,12 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftbook.engine.settlement import Fees
-from raftbook.history.items import decode_trade, trade_id_of
+from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import average_price, number_text
 from raftbook.market_data.candles import Candle, Interval
 from raftbook.node.config import Config
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (

@@ -11,17 +11,15 @@ from collections.abc import Iterable, Mapping
 from raftbook.json_format import Json, event_to_json
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import AccountEvent, Event, MassCanceled, OrderEvent, Rejection, Trade, TransferEvent
-from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
 
 
-def events_by_account(executions: Iterable[Execution]) -> dict[str, list[Event]]:
+def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
     """Every event under each account that it concerns, in their order. O(events)."""
     found: dict[str, list[Event]] = defaultdict(list)
-    for execution in executions:
-        for event in execution.events:
-            for account in _accounts_of(event):
-                found[account].append(event)
+    for event in events:
+        for account in _accounts_of(event):
+            found[account].append(event)
     return found
 
 
@@ -39,21 +37,20 @@ def _accounts_of(event: Event) -> tuple[str, ...]:
     return ()
 
 
-def accounts_with_money(executions: Iterable[Execution], instruments: Mapping[str, Instrument]) -> set[str | None]:
+def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instrument]) -> set[str | None]:
     """The accounts whose balances may have changed. O(events)."""
     found: set[str | None] = set()
-    for execution in executions:
-        for event in execution.events:
-            if isinstance(event, TransferEvent):
-                found |= {event.account, event.to_account}
-            elif isinstance(event, AccountEvent):
-                found.add(event.account.account)
-            elif isinstance(event, OrderEvent | Trade):
-                fee_account = instruments[event.symbol].fee_account
-                if fee_account is not None:
-                    found.update(_accounts_of(event))
-                    if isinstance(event, Trade):
-                        found.add(fee_account)
+    for event in events:
+        if isinstance(event, TransferEvent):
+            found |= {event.account, event.to_account}
+        elif isinstance(event, AccountEvent):
+            found.add(event.account.account)
+        elif isinstance(event, OrderEvent | Trade):
+            fee_account = instruments[event.symbol].fee_account
+            if fee_account is not None:
+                found.update(_accounts_of(event))
+                if isinstance(event, Trade):
+                    found.add(fee_account)
     return found
 
 

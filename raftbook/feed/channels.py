@@ -73,7 +73,11 @@ class MarketChannel(NamedTuple):
         return feed.sequence(self.symbol)
 
     def snapshot(self, feed: Feed) -> Snapshot:
-        return _SNAPSHOTS[self.name](feed.market(self.symbol))
+        if self.name == TRADES:
+            trades = feed.latest_trades(self.symbol, TRADES_IN_SNAPSHOT)
+            return Snapshot(trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed)))
+        market = feed.market(self.symbol)
+        return _level3_snapshot(market) if self.name == LEVEL3 else Snapshot(book_snapshot_to_json(market))
 
     def instrument(self, feed: Feed) -> Instrument:
         return feed.exchange.instruments[self.symbol]
@@ -91,7 +95,7 @@ class MarketChannel(NamedTuple):
             yield bare_update_to_json(self.name, self.symbol, sequence)
         yield _UPDATE_TO_JSON[self.name](update, instrument)
 
-    def messages_behind(self, held: FeedUpdate, sequence: int, instrument: Instrument) -> Iterable[Message]:
+    def messages_after(self, held: FeedUpdate, sequence: int, instrument: Instrument) -> Iterable[Message]:
         """The messages of an update that come after `sequence`."""
         for message in self.messages_of(held, instrument):
             own_sequence = message["sequence"]
@@ -102,7 +106,7 @@ class MarketChannel(NamedTuple):
     def merged_messages(self, updates: list[FeedUpdate], sequence: int, instrument: Instrument) -> Iterable[Message]:
         """Everything after `sequence` in one message. Trades do not merge: each has a message of its own."""
         if self.name == TRADES:
-            return chain.from_iterable(self.messages_behind(held, sequence, instrument) for held in updates)
+            return chain.from_iterable(self.messages_after(held, sequence, instrument) for held in updates)
         update = merged([held.update for held in updates])
         return (_UPDATE_TO_JSON[self.name](update, instrument, sequence + 1),)
 
@@ -120,13 +124,7 @@ def _level3_snapshot(market: SymbolMarket) -> Snapshot:
     return Snapshot(level3_snapshot_to_json(market), lists)
 
 
-_SNAPSHOTS: Final[Mapping[str, Callable[[SymbolMarket], Snapshot]]] = {
-    BOOK: lambda market: Snapshot(book_snapshot_to_json(market)),
-    LEVEL3: _level3_snapshot,
-    TRADES: lambda market: Snapshot(trades_snapshot_to_json(market, TRADES_IN_SNAPSHOT)),
-}
-
-MARKET_CHANNELS: Final = tuple(_SNAPSHOTS)
+MARKET_CHANNELS: Final = (BOOK, LEVEL3, TRADES)
 
 
 def market_channel(name: str, symbol: str) -> MarketChannel:

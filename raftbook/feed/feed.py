@@ -1,4 +1,4 @@
-"""The markets of one exchange with their latest updates, and the latest entries with their executions.
+"""The markets of one exchange with their latest updates, and the latest entries with their events.
 
 Every entry is folded by itself, so all nodes have the same updates. Each node decides when it folds them
 (symbol_feed.py). The number of events that are remembered is limited: if there are more, the oldest entry is forgotten,
@@ -8,7 +8,7 @@ and its updates with it. A subscriber that misses a forgotten update starts agai
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.order_book import OrderBook
@@ -16,63 +16,66 @@ from raftbook.errors import SequenceGapError
 from raftbook.feed.accounts import accounts_with_money, events_by_account
 from raftbook.feed.symbol_feed import FORGOTTEN_BATCHES, MOST_RESTING_ORDERS, WAITING_EVENTS, FeedUpdate, SymbolFeed
 from raftbook.market_data import SymbolMarket
-from raftbook.market_data.symbol_base import SymbolBase
+from raftbook.market_data.symbol_base import SymbolBase, base_of, order_count_of
 from raftbook.market_data.symbol_fold import SymbolEvent, events_by_symbol
-from raftbook.vocabulary.event_bytes import decode_trades
-from raftbook.vocabulary.events import AuctionEvent, Event, InstrumentEvent, Trade
-from raftbook.vocabulary.execution import Execution, Touched
+from raftbook.vocabulary.event_bytes import decode_events, decode_trade
+from raftbook.vocabulary.events import Event, InstrumentEvent, Trade
+from raftbook.vocabulary.execution import Execution, Told, Touched
 from raftbook.vocabulary.records import Instrument
 
 
 class FeedEntry:
-    """One applied entry: its executions, and the symbols that it touched. Its events are decoded when needed."""
+    """One applied entry: its events, which are decoded when needed, and the symbols that it touched."""
 
-    __slots__ = ("_by_account", "_by_symbol", "_trades", "_with_money", "event_count", "executions", "index", "symbols")
+    __slots__ = (
+        "_by_account",
+        "_by_symbol",
+        "_events",
+        "_told",
+        "_with_money",
+        "index",
+        "size",
+        "symbols",
+        "timestamp",
+    )
 
-    def __init__(self, index: int, executions: Sequence[Execution], event_count: int) -> None:
+    def __init__(self, index: int, timestamp: int, told: Told) -> None:
         self.index = index
-        self.executions = executions
+        self.timestamp = timestamp
         self.symbols: list[SymbolFeed] = []
-        self.event_count = event_count
+        self.size = told.event_count or 1
+        """How many events it counts as. An entry without events takes room as well."""
+        self._told = told
+        self._events: tuple[Event, ...] | None = None
         self._by_account: dict[str, list[Event]] | None = None
         self._by_symbol: dict[str, list[SymbolEvent]] | None = None
-        self._trades: list[Trade | AuctionEvent] | None = None
         self._with_money: set[str | None] | None = None
 
     @property
-    def timestamp(self) -> int:
-        return self.executions[0].timestamp
+    def events(self) -> tuple[Event, ...]:
+        """O(events) the first time."""
+        if self._events is None:
+            self._events = decode_events(self._told.events, self._told.event_count)
+        return self._events
 
     @property
     def by_account(self) -> dict[str, list[Event]]:
         """The events by the accounts that they concern. O(events) the first time."""
         if self._by_account is None:
-            self._by_account = events_by_account(self.executions)
+            self._by_account = events_by_account(self.events)
         return self._by_account
 
     def may_change_balances(self, account: str, instruments: Mapping[str, Instrument]) -> bool:
         """Whether the entry may have changed what this account has. O(events) the first time."""
         if self._with_money is None:
-            self._with_money = accounts_with_money(self.executions, instruments)
+            self._with_money = accounts_with_money(self.events, instruments)
         return account in self._with_money
 
     def events_of(self, symbol: str) -> list[SymbolEvent]:
         """The events that count in the symbol's sequence. O(events) the first time."""
         if self._by_symbol is None:
-            self._by_symbol = events_by_symbol(self.executions)
+            self._by_symbol = events_by_symbol(self.events)
         return self._by_symbol[symbol]
-
-    def trades_of(self, symbol: str) -> list[Trade | AuctionEvent]:
-        """Of the symbol's events only the trades and the results of auctions. O(events) the first time."""
-        if self._trades is None:
-            told = self.executions[0].told
-            assert told is not None, "executions come from an exchange"
-            self._trades = []
-            for execution in self.executions:
-                if execution.event_count > 1:  # Neither a trade nor the result of an auction comes alone.
-                    raw = told.events[execution.first : execution.end]
-                    self._trades += decode_trades(raw, execution.event_count)
-        return [event for event in self._trades if event.symbol == symbol]
 
 
 class Feed:
@@ -84,43 +87,35 @@ class Feed:
     def __init__(
         self,
         exchange: Exchange,
-        recent_trades: Mapping[str, Iterable[Trade]],
         index: int,
         *,
         events_kept: int,
         waiting_events: int = WAITING_EVENTS,
         most_resting_orders: int = MOST_RESTING_ORDERS,
     ) -> None:
-        """`recent_trades`: the latest trades of each symbol, oldest first."""
         self._events_kept = events_kept
         self._waiting_events = waiting_events
         self._most_resting_orders = most_resting_orders
         self._listeners: Counter[str] = Counter()
         self.exchange: Exchange
         self.index: int
-        self.restore(exchange, recent_trades, index)
+        self.restore(exchange, index)
 
-    def prepare(self, exchange: Exchange, recent_trades: Mapping[str, Iterable[Trade]]) -> dict[str, SymbolFeed]:
+    def prepare(self, exchange: Exchange) -> dict[str, SymbolFeed]:
         """The symbols for `restore`. They are valid until the exchange applies another entry.
 
         O(resting orders), so a node does this in another thread.
         """
         symbols: dict[str, SymbolFeed] = {}
         for symbol, book in exchange.books.items():
-            base = SymbolBase.of_book(book, exchange.log_index, exchange.time)
-            symbol_feed = symbols[symbol] = SymbolFeed(base, recent_trades.get(symbol, ()), self._waiting_events)
-            if len(base.orders) > self._most_resting_orders:
+            base = base_of(book, exchange.log_index, exchange.time)
+            symbol_feed = symbols[symbol] = SymbolFeed(base, self._waiting_events)
+            if order_count_of(base) > self._most_resting_orders:
                 # Now, rather than while orders are waiting.
                 symbol_feed.follow()
         return symbols
 
-    def restore(
-        self,
-        exchange: Exchange,
-        recent_trades: Mapping[str, Iterable[Trade]],
-        index: int,
-        prepared: dict[str, SymbolFeed] | None = None,
-    ) -> None:
+    def restore(self, exchange: Exchange, index: int, prepared: dict[str, SymbolFeed] | None = None) -> None:
         """Start again with another state, such as that of a snapshot. The events before it are unknown.
 
         O(symbols) with `prepared`, the result of `prepare`; O(resting orders) without.
@@ -130,7 +125,7 @@ class Feed:
         self._entries: deque[FeedEntry] = deque()
         self._held_events = 0
         self._held_from = index
-        self._symbols = self.prepare(exchange, recent_trades) if prepared is None else prepared
+        self._symbols = self.prepare(exchange) if prepared is None else prepared
         # The symbols for which a new base is due.
         self._due: dict[str, SymbolFeed] = {}
 
@@ -144,6 +139,10 @@ class Feed:
     def market(self, symbol: str) -> SymbolMarket:
         """The market as it is now. KeyError for an unknown symbol. O(resting orders, events that wait)."""
         return self._symbols[symbol].market
+
+    def latest_trades(self, symbol: str, count: int) -> list[Trade]:
+        """Oldest first. KeyError for an unknown symbol. O(count)."""
+        return [decode_trade(trade) for trade in self.exchange.books[symbol].trades[-count:]]
 
     def resting_order_count(self, symbol: str) -> int:
         """Of both sides. KeyError for an unknown symbol. O(1), or O(levels) of a book that is not followed."""
@@ -176,9 +175,7 @@ class Feed:
             return
         told = executions[0].told
         assert told is not None, "executions come from an exchange"
-        # An entry without events takes room as well.
-        event_count = told.event_count or 1
-        entry = FeedEntry(index, executions, event_count)
+        entry = FeedEntry(index, executions[0].timestamp, told)
         for touched in told.touched:
             symbol_feed = self._symbols.get(touched.symbol) or self._begin(entry, touched)
             symbol_feed.take(entry, touched)
@@ -186,7 +183,7 @@ class Feed:
             if symbol_feed.unsettled >= symbol_feed.due:
                 self._due[touched.symbol] = symbol_feed
         self._entries.append(entry)
-        self._held_events += event_count
+        self._held_events += entry.size
         # The newest entry stays, however large it is, so that a subscriber who has all before it can go on.
         while self._held_events > self._events_kept and len(self._entries) > 1:
             self._forget_oldest()
@@ -208,7 +205,7 @@ class Feed:
             )
         first = entry.events_of(touched.symbol)[0]
         assert isinstance(first, InstrumentEvent), "a symbol begins with its instrument"
-        symbol_feed = SymbolFeed(SymbolBase(first.instrument), (), self._waiting_events)
+        symbol_feed = SymbolFeed(SymbolBase(first.instrument), self._waiting_events)
         self._symbols[touched.symbol] = symbol_feed
         return symbol_feed
 
@@ -228,11 +225,11 @@ class Feed:
             elif symbol_feed.unsettled >= symbol_feed.due or symbol_feed.wasted >= symbol_feed.forgotten_due:
                 last_log_time = symbol_feed.last_log_time
                 assert last_log_time is not None, "events are what makes it due"
-                symbol_feed.begin_again(SymbolBase.of_book(book, *last_log_time))
+                symbol_feed.begin_again(base_of(book, *last_log_time))
 
     def _forget_oldest(self) -> None:
         entry = self._entries.popleft()
-        self._held_events -= entry.event_count
+        self._held_events -= entry.size
         self._held_from = entry.index
         for symbol_feed in entry.symbols:
             symbol_feed.forget_oldest()
@@ -246,14 +243,14 @@ class Feed:
         return 0 if symbol_feed is None else symbol_feed.sequence
 
     def fold_after(self, symbol: str, sequence: int) -> bool:
-        """See SymbolFeed.fold_behind."""
+        """See SymbolFeed.fold_after."""
         symbol_feed = self._symbols.get(symbol)
-        return symbol_feed is None or symbol_feed.fold_behind(sequence)
+        return symbol_feed is None or symbol_feed.fold_after(sequence)
 
     def updates_after(self, symbol: str, sequence: int) -> list[FeedUpdate] | None:
-        """See SymbolFeed.updates_behind."""
+        """See SymbolFeed.updates_after."""
         symbol_feed = self._symbols.get(symbol)
-        return [] if symbol_feed is None else symbol_feed.updates_behind(sequence)
+        return [] if symbol_feed is None else symbol_feed.updates_after(sequence)
 
     def entries_after(self, index: int) -> list[FeedEntry] | None:
         """The entries after `index` that led to anything; None if some of them are forgotten.
@@ -275,7 +272,7 @@ def _resting_count(book: OrderBook, most: int) -> int:
     """How many orders wait in the book, or some number above `most`. O(most)."""
     count = book.bids.unpriced.order_count + book.asks.unpriced.order_count
     for side in (book.bids, book.asks):
-        for level in side.best_levels():
+        for level in side.levels.values():
             count += level.order_count
             if count > most:
                 return count

@@ -1,4 +1,4 @@
-"""One symbol's part of the feed: its trades, its latest events, and the updates that are made from them.
+"""One symbol's part of the feed: its latest events, and the updates that are made from them.
 
 To fold an event into an update costs several times as much as to match the order, and most nodes have no subscriber for
 most symbols. So events are kept as they are, and are folded when somebody asks for the updates:
@@ -22,8 +22,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from raftbook.errors import SequenceGapError
-from raftbook.market_data import TRADES_KEPT, TradeTape
-from raftbook.vocabulary.events import AuctionEvent, Trade
+from raftbook.market_data.symbol_base import fold_from, order_count_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -42,7 +41,7 @@ MOST_RESTING_ORDERS: Final = 4_096
 """A symbol with more resting orders is always followed. A base of its book would block the event loop for too long."""
 
 MOST_FOLDED: Final = 4_096
-"""`fold_behind` stops when it has folded this many orders and events. This takes about 40 ms."""
+"""`fold_after` stops when it has folded this many orders and events. This takes about 40 ms."""
 
 FORGOTTEN_BATCHES: Final = 32
 """A symbol gets a new base if this many batches wait that no subscriber needs any more. If more orders rest in its
@@ -64,18 +63,18 @@ class FeedUpdate:
 class _Stretch:
     """A base and the batches after it. `fold` replaces both with `updates`.
 
-    The first `forgotten` batches are kept only because the others cannot be folded without them. `begins_behind` is the
+    The first `forgotten` batches are kept only because the others cannot be folded without them. `begins_after` is the
     sequence of the base. `last_trade_id` is the symbol's last trade before the first batch, or before the next one if
     the stretch is folded.
     """
 
-    __slots__ = ("base", "batches", "begins_behind", "counts", "forgotten", "last_trade_id", "symbol", "updates")
+    __slots__ = ("base", "batches", "begins_after", "counts", "forgotten", "last_trade_id", "symbol", "updates")
 
-    def __init__(self, base: SymbolBase, last_trade_id: int | None) -> None:
+    def __init__(self, base: SymbolBase) -> None:
         self.symbol = base.instrument.symbol
         self.base: SymbolBase | None = base
-        self.begins_behind = base.sequence
-        self.last_trade_id = last_trade_id
+        self.begins_after = base.sequence
+        self.last_trade_id = base.last_trade_id
         self.batches: list[FeedEntry] = []
         self.counts: list[int] = []
         """The number of events in each batch."""
@@ -86,10 +85,10 @@ class _Stretch:
     def holds_anything(self) -> bool:
         return bool(self.updates) if self.updates is not None else self.forgotten < len(self.batches)
 
-    def fold(self, tape: TradeTape) -> SymbolFold:
+    def fold(self) -> SymbolFold:
         """Make updates of the batches. Returns the fold, which can take more batches. O(orders of the base, events)."""
         assert self.base is not None, "a stretch is folded once"
-        fold = self.base.to_fold(tape)
+        fold = fold_from(self.base)
         self.updates = deque()
         if self.forgotten:
             forgotten = self.batches[: self.forgotten]
@@ -119,22 +118,15 @@ class SymbolFeed:
     `wasted` reaches `forgotten_due`.
     """
 
-    def __init__(self, base: SymbolBase, trades: Iterable[Trade], due: int) -> None:
-        """`trades` are the latest trades, oldest first."""
+    def __init__(self, base: SymbolBase, due: int) -> None:
         self.symbol = base.instrument.symbol
         self.sequence = base.sequence
-        self._tape = TradeTape(TRADES_KEPT)
-        for trade in trades:
-            self._tape.add(trade)
-        self._stretches: deque[_Stretch] = deque([_Stretch(base, self._tape.last_trade_id)])
+        self._stretches: deque[_Stretch] = deque([_Stretch(base)])
         # The fold of the newest stretch, while the symbol is followed.
         self._fold: SymbolFold | None = None
-        # While it is not followed: how many batches of the newest stretch are in the tape.
-        self._counted = 0
-        self._held_behind = base.sequence
+        self._held_after = base.sequence
         self.last_log_time: tuple[int, int] | None = None
         """(log index, timestamp) of the latest event; None if none came since the start."""
-        self._last_uncross: AuctionEvent | None = None
         self.unsettled = 0
         self.due = due
         self.forgotten_due = FORGOTTEN_BATCHES
@@ -174,9 +166,9 @@ class SymbolFeed:
         """No subscriber needs the oldest batch any more. O(1)."""
         oldest = self._stretches[0]
         if oldest.updates is not None:
-            self._held_behind = oldest.updates.popleft().update.sequence
+            self._held_after = oldest.updates.popleft().update.sequence
         else:
-            self._held_behind += oldest.counts[oldest.forgotten]
+            self._held_after += oldest.counts[oldest.forgotten]
             oldest.forgotten += 1
         if not oldest.holds_anything and len(self._stretches) > 1:
             self._stretches.popleft()
@@ -188,33 +180,33 @@ class SymbolFeed:
         told = len(newest.batches) - newest.forgotten
         return newest.forgotten if self._fold is None and newest.forgotten > told else 0
 
-    def updates_behind(self, sequence: int) -> list[FeedUpdate] | None:
+    def updates_after(self, sequence: int) -> list[FeedUpdate] | None:
         """The updates with the events after `sequence`. The first update may have earlier events too.
 
         None if some of them are forgotten. O(updates returned), and O(orders of its base, events) for each stretch that
-        is not folded yet. To fold them in small steps, call `fold_behind` first until it returns True.
+        is not folded yet. To fold them in small steps, call `fold_after` first until it returns True.
         """
         found: list[FeedUpdate] = []
         if sequence >= self.sequence:
             return found
-        if sequence < self._held_behind:
+        if sequence < self._held_after:
             return None
         for stretch in reversed(self._stretches):
             for held in reversed(self._updates_of(stretch)):
                 if held.update.sequence <= sequence:
                     break
                 found.append(held)
-            if stretch.begins_behind <= sequence:
+            if stretch.begins_after <= sequence:
                 break
         found.reverse()
         return found
 
-    def fold_behind(self, sequence: int, most: int = MOST_FOLDED) -> bool:
-        """Fold some of the stretches that `updates_behind` needs. Returns whether all of them are folded.
+    def fold_after(self, sequence: int, most: int = MOST_FOLDED) -> bool:
+        """Fold some of the stretches that `updates_after` needs. Returns whether all of them are folded.
 
         It stops after the stretch with which it has folded `most` orders and events. O(stretches, what it folds).
         """
-        if sequence < self._held_behind:
+        if sequence < self._held_after:
             return True
         end = self.sequence
         for stretch in reversed(self._stretches):
@@ -223,9 +215,9 @@ class SymbolFeed:
             if stretch.base is not None:
                 if most <= 0:
                     return False
-                most -= len(stretch.base.orders) + end - stretch.begins_behind
+                most -= order_count_of(stretch.base) + end - stretch.begins_after
                 self._updates_of(stretch)
-            end = stretch.begins_behind
+            end = stretch.begins_after
         return True
 
     def follow(self) -> None:
@@ -235,16 +227,12 @@ class SymbolFeed:
             self._follow()
 
     def begin_again(self, base: SymbolBase) -> None:
-        """Begin a stretch with this base, the current state of the book. The next batches wait. O(events that wait)."""
+        """Begin a stretch with this base, the current state of the book. The next batches wait. O(1)."""
         assert base.sequence == self.sequence, f"a base at {base.sequence} behind event {self.sequence}"
-        self._count_trades()
-        if self._fold is not None:
-            self._last_uncross = self._fold.market.last_uncross
         self._fold = None
-        self._counted = 0
         if not self._stretches[-1].holds_anything:
             self._stretches.pop()
-        self._stretches.append(_Stretch(base, self._tape.last_trade_id))
+        self._stretches.append(_Stretch(base))
         self.unsettled = 0
 
     def _updates_of(self, stretch: _Stretch) -> deque[FeedUpdate]:
@@ -252,29 +240,10 @@ class SymbolFeed:
             if stretch is self._stretches[-1]:
                 self._follow()
             else:
-                # Its trades are in the tape already.
-                stretch.fold(TradeTape(0))
+                stretch.fold()
         assert stretch.updates is not None
         return stretch.updates
 
     def _follow(self) -> SymbolFold:
-        self._count_trades()
-        fold = self._stretches[-1].fold(TradeTape(0))
-        # The trades of the waiting batches are counted already. The fold counts those of the next ones.
-        fold.market.tape = self._tape
-        fold.market.last_uncross = self._last_uncross
-        self._fold = fold
-        return fold
-
-    def _count_trades(self) -> None:
-        """Add the trades of the waiting batches to the tape."""
-        if self._fold is not None:
-            return
-        batches = self._stretches[-1].batches
-        for batch in islice(batches, self._counted, None):
-            for event in batch.trades_of(self.symbol):
-                if isinstance(event, Trade):
-                    self._tape.add(event)
-                else:
-                    self._last_uncross = event
-        self._counted = len(batches)
+        self._fold = self._stretches[-1].fold()
+        return self._fold

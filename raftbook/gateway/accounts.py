@@ -91,7 +91,7 @@ async def balances_of_all(
         if entries is None:  # At first, and after a snapshot.
             waiting, found = list(exchange.registry.accounts), {}
         else:
-            changed = changed.union(*(accounts_with_money(entry.executions, exchange.instruments) for entry in entries))
+            changed = changed.union(*(accounts_with_money(entry.events, exchange.instruments) for entry in entries))
         for account in (*filter(None, changed), *waiting[-SLICE_ACCOUNTS:]):
             found[account] = _texts(exchange, account, asset)
         del waiting[-SLICE_ACCOUNTS:]

@@ -13,7 +13,6 @@ from raftbook.gateway.disclosure import without_others
 from raftbook.gateway.endpoint import Answer, Handlers, read_endpoint
 from raftbook.gateway.query import ACCOUNT, SYMBOL, Parameter, Query, choice_parameter, integer_parameter, settle_read
 from raftbook.gateway.slices import Items
-from raftbook.history.items import decode_trade
 from raftbook.history.questions import CLOSES, TAKER, Find, Page
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import Json, decimal_text, trade_to_json
@@ -21,6 +20,7 @@ from raftbook.json_format import answers as documents
 from raftbook.json_format.numbers import number_text
 from raftbook.json_format.report_text import event_text
 from raftbook.node.service import NodeService
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import MAX_INTEGER, Side
 
 CURSOR_HEADER: Final = "Raftbook-Next-Cursor"

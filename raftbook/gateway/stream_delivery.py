@@ -131,7 +131,7 @@ class Group:
             return self._encoded(channel.merged_messages(updates, position, instrument))
         blocks = []
         if updates[0].update.first_sequence <= position:
-            blocks.append(self._encoded(channel.messages_behind(updates[0], position, instrument)))
+            blocks.append(self._encoded(channel.messages_after(updates[0], position, instrument)))
             updates = updates[1:]
         name = (channel.key[0], self.encoding)
         for held in updates:

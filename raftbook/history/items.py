@@ -21,8 +21,8 @@ import msgspec
 from msgspec import Struct
 
 from raftbook.vocabulary.codes import ORDER_ACCEPTED, ORDER_CANCELED, TRADE, TRANSFERRED
-from raftbook.vocabulary.event_bytes import TRUE, encode_plain, kind_of, split_events
-from raftbook.vocabulary.events import Trade, TransferEvent
+from raftbook.vocabulary.event_bytes import TRUE, decode_trade, encode_plain, kind_of, split_events
+from raftbook.vocabulary.events import TransferEvent
 
 ACCEPTED: Final = 126
 
@@ -69,7 +69,6 @@ _trade_head_of: Final = msgspec.msgpack.Decoder(_TradeHead).decode
 _about_order: Final = msgspec.msgpack.Decoder(_AboutOrder).decode
 _transferred_of: Final = msgspec.msgpack.Decoder(_Transferred).decode
 ended_order_of: Final = msgspec.msgpack.Decoder(EndedOrder).decode
-decode_trade: Final = msgspec.msgpack.Decoder(Trade).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
 
 

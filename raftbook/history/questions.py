@@ -20,7 +20,7 @@ from typing import Final, Literal, NamedTuple, TypeVar
 import msgspec
 from msgspec import Struct
 
-from raftbook.history.items import ACCEPTED, Place, decode_trade, decode_transfer, head_of, place_of
+from raftbook.history.items import ACCEPTED, Place, decode_transfer, head_of, place_of
 from raftbook.history.store import CANDLE_COLUMNS, candle_from, compress, decompress
 from raftbook.market_data.candles import (
     CANDLE_INTERVALS,
@@ -33,7 +33,7 @@ from raftbook.market_data.candles import (
     joined,
 )
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
-from raftbook.vocabulary.event_bytes import encode_plain, kind_of, split_events
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, split_events
 from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 

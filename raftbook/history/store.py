@@ -22,10 +22,10 @@ from urllib.parse import quote
 import msgspec
 
 from raftbook.errors import SequenceGapError
-from raftbook.history.items import ACCEPTED, decode_trade, head_of, names_in, place_of, trade_id_of
+from raftbook.history.items import ACCEPTED, head_of, names_in, place_of, trade_id_of
 from raftbook.market_data.candles import KEPT, Candle, SymbolCandles, joined
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
-from raftbook.vocabulary.event_bytes import kind_of, split_events
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of, split_events
 from raftbook.vocabulary.types import MAX_INTEGER
 
 ITEMS_PER_BLOCK: Final = 4096

@@ -69,10 +69,10 @@ def level3_order_to_json(order: tuple[int, int, int], instrument: Instrument) ->
     }
 
 
-def trades_snapshot_to_json(market: SymbolMarket, limit: int) -> Json:
-    """The latest `limit` trades, oldest first."""
-    json: Json = {"channel": TRADES, "type": "snapshot", "symbol": market.symbol, "sequence": market.sequence}
-    json["trades"] = [public_trade_to_json(trade, market.instrument) for trade in market.tape.latest(limit)]
+def trades_snapshot_to_json(trades: list[Trade], instrument: Instrument, sequence: int) -> Json:
+    """`trades` are the latest up to the event `sequence`, oldest first."""
+    json: Json = {"channel": TRADES, "type": "snapshot", "symbol": instrument.symbol, "sequence": sequence}
+    json["trades"] = [public_trade_to_json(trade, instrument) for trade in trades]
     return json
 
 

@@ -1,7 +1,7 @@
 """Market data: what a market looks like, folded from the engine's events. Pure: no clock, I/O or randomness.
 
     events ──▶ SymbolFold ──▶ MarketUpdate ──▶ SymbolMarket: Level3Book ──▶ Level2Book ──▶ TopOfBook
-               OrderFold:     without what                   TradeTape, status, auction
+               OrderFold:     without what                   status, auction
                what is hidden is hidden
 
 A node follows the symbols that somebody listens to (raftbook/feed), each from a `SymbolBase` of its book on. The Python
@@ -11,7 +11,7 @@ client keeps its books with `Level2Book` and `Level3Book`. Both apply the same u
     order_fold.py            what events do to orders; knows what is hidden, and nobody else does
     symbol_fold.py           one symbol: events to updates
     symbol_base.py           one symbol's book as the exchange has it, to fold from
-    symbol_market.py         one symbol as the market sees it, with its latest trades
+    symbol_market.py         one symbol as the market sees it
     level3_book.py, level2_book.py      its books
     candles.py               trades by intervals of time
 
@@ -20,19 +20,16 @@ Prices and quantities are integers in the instrument's units, times are log time
 
 from __future__ import annotations
 
-from raftbook.engine.journal import TRADES_KEPT
 from raftbook.market_data.level2_book import Level2Book
 from raftbook.market_data.level3_book import Level3Book
-from raftbook.market_data.symbol_market import SymbolMarket, TradeTape
+from raftbook.market_data.symbol_market import SymbolMarket
 from raftbook.market_data.values import LevelChange, MarketUpdate, OrderChange
 
 __all__ = [
-    "TRADES_KEPT",
     "Level2Book",
     "Level3Book",
     "LevelChange",
     "MarketUpdate",
     "OrderChange",
     "SymbolMarket",
-    "TradeTape",
 ]

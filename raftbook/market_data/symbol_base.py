@@ -1,33 +1,31 @@
 """The state of a symbol's book at one moment, from which a fold can start.
 
-It takes only a tuple for each resting order. A fold is made from it when somebody needs one. So a node without
+It takes only 64 bytes for each resting order. A fold is made from it when somebody needs one. So a node without
 subscribers keeps events, and from time to time a new base, and folds nothing.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from itertools import chain
-from operator import attrgetter
+from collections.abc import Iterator
+from struct import Struct
 from typing import Final, NamedTuple
 
-from raftbook.engine.order import Order
-from raftbook.engine.order_book import OrderBook
+from librt.strings import BytesWriter, write_i64_le
+
+from raftbook.engine.order_book import OrderBook, PriceLevel
 from raftbook.market_data.order_fold import KnownOrder
 from raftbook.market_data.symbol_fold import SymbolFold
-from raftbook.market_data.symbol_market import SymbolMarket, TradeTape
+from raftbook.market_data.symbol_market import SymbolMarket
 from raftbook.vocabulary.codes import or_none
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import NO_INDICATION, Indication
 from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.turns import let_others_run
 from raftbook.vocabulary.types import Side, TradingStatus
 
-WaitingOrder = tuple[int, int, int, int, int, int, int, int]
-"""Order id, side, price, quantity, leaves, displayed quantity, expiry, hidden quantity, as the engine has them."""
-
-# One call in C reads all eight. A base is taken on the node's event loop, and has every resting order.
-_WAITING_ORDER: Final[Callable[[Order], WaitingOrder]] = attrgetter(
-    "order_id", "side", "price", "quantity", "leaves_quantity", "display_quantity", "expire_time", "hidden_quantity"
-)
+_ORDER: Final = Struct("<8q")
+_BYTES_A_TURN: Final = 1 << 16
+"""Other threads may run after this many bytes of orders."""
 
 
 class SymbolBase(NamedTuple):
@@ -43,33 +41,59 @@ class SymbolBase(NamedTuple):
     timestamp: int = 0
     last_price: int | None = None
     indication: Indication = NO_INDICATION
-    orders: tuple[WaitingOrder, ...] = ()
+    last_trade_id: int | None = None
+    orders: bytes = b""
 
-    @classmethod
-    def of_book(cls, book: OrderBook, log_index: int, timestamp: int) -> SymbolBase:
-        """O(resting orders)."""
-        bids, asks = book.bids, book.asks
-        orders = map(_WAITING_ORDER, chain(bids.orders(), asks.orders(), bids.unpriced, asks.unpriced))
-        last_event = (book.sequence, log_index, timestamp)
-        return cls(book.instrument, book.status, *last_event, book.last_price, book.indication, tuple(orders))
 
-    def to_fold(self, tape: TradeTape) -> SymbolFold:
-        """A fold that has all events up to `sequence`. O(orders)."""
-        last_event = (self.sequence, self.log_index, self.timestamp)
-        fold = SymbolFold(
-            SymbolMarket(self.instrument, tape, self.status, *last_event, self.last_price, self.indication)
+def base_of(book: OrderBook, log_index: int, timestamp: int) -> SymbolBase:
+    """O(resting orders)."""
+    orders = BytesWriter()
+    for side in (book.bids, book.asks):
+        for level in (*side.levels.values(), side.unpriced):
+            _write_orders(orders, level)
+    return SymbolBase(
+        book.instrument,
+        book.status,
+        book.sequence,
+        log_index,
+        timestamp,
+        book.last_price,
+        book.indication,
+        decode_trade(book.trades[-1]).trade_id if book.trades else None,
+        orders.getvalue(),
+    )
+
+
+def order_count_of(base: SymbolBase) -> int:
+    return len(base.orders) // _ORDER.size
+
+
+def fold_from(base: SymbolBase) -> SymbolFold:
+    """A fold that has all events up to the base. O(orders)."""
+    last_event = (base.sequence, base.log_index, base.timestamp)
+    fold = SymbolFold(SymbolMarket(base.instrument, base.status, *last_event, base.last_price, base.indication))
+    fold.restore(_read_orders(base.orders))
+    return fold
+
+
+def _write_orders(out: BytesWriter, level: PriceLevel) -> None:
+    order = level.head
+    while order is not None:
+        if len(out) % _BYTES_A_TURN == 0:
+            let_others_run()
+        write_i64_le(out, order.order_id)
+        write_i64_le(out, order.side)
+        write_i64_le(out, order.price)
+        write_i64_le(out, order.quantity)
+        write_i64_le(out, order.leaves_quantity)
+        write_i64_le(out, order.display_quantity)
+        write_i64_le(out, order.expire_time)
+        write_i64_le(out, order.leaves_quantity - order.hidden_quantity)
+        order = order.next
+
+
+def _read_orders(raw: bytes) -> Iterator[KnownOrder]:
+    for order_id, side, price, quantity, leaves, display, expire_time, visible in _ORDER.iter_unpack(raw):
+        yield KnownOrder(
+            order_id, Side(side), or_none(price), quantity, leaves, or_none(display), or_none(expire_time), visible
         )
-        fold.restore(
-            KnownOrder(
-                order_id,
-                Side(side),
-                or_none(price),
-                quantity,
-                leaves,
-                or_none(display),
-                or_none(expire_time),
-                leaves - hidden,
-            )
-            for order_id, side, price, quantity, leaves, display, expire_time, hidden in self.orders
-        )
-        return fold

@@ -14,6 +14,7 @@ from raftbook.market_data.values import MarketUpdate
 from raftbook.vocabulary.events import (
     NO_INDICATION,
     AuctionEvent,
+    Event,
     FeesEvent,
     Indication,
     InstrumentEvent,
@@ -21,7 +22,6 @@ from raftbook.vocabulary.events import (
     Rejection,
     Trade,
 )
-from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind, Side, TradingStatus
 
@@ -31,16 +31,15 @@ SymbolEvent = OrderEvent | Trade | Rejection | InstrumentEvent | AuctionEvent | 
 _UNCROSSED: Final = EventKind.AUCTION_UNCROSSED
 
 
-def events_by_symbol(executions: Iterable[Execution]) -> dict[str, list[SymbolEvent]]:
+def events_by_symbol(events: Iterable[Event]) -> dict[str, list[SymbolEvent]]:
     """The events that count in a symbol's sequence, by symbol, in the order in which symbols first have one. O(events).
 
     The others belong to no symbol, or answer a repeated submission and change nothing.
     """
     found: dict[str, list[SymbolEvent]] = defaultdict(list)
-    for execution in executions:
-        for event in execution.events:
-            if isinstance(event, SymbolEvent) and event.sequence is not None and event.symbol is not None:
-                found[event.symbol].append(event)
+    for event in events:
+        if isinstance(event, SymbolEvent) and event.sequence is not None and event.symbol is not None:
+            found[event.symbol].append(event)
     return found
 
 

@@ -17,7 +17,6 @@ from typing import Final
 from raftbook.feed import Feed
 from raftbook.feed.symbol_feed import SymbolFeed
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.execution import Execution
 
 MOST_WAITING: Final = 256
@@ -34,7 +33,7 @@ class FeedKeeper:
         self._state = state
         self._run = run
         machine = state()
-        self._feed = Feed(machine.exchange, _recent_trades(machine), machine.index, events_kept=events_kept)
+        self._feed = Feed(machine.exchange, machine.index, events_kept=events_kept)
         self._prepared: tuple[StateMachine, dict[str, SymbolFeed]] | None = None
         self._waiting: list[tuple[int, Sequence[Execution]]] = []
         self._waiting_count = 0
@@ -69,7 +68,7 @@ class FeedKeeper:
 
     def decoded(self, state: StateMachine) -> None:
         """In another thread: to build the feed of a million orders on the loop would hold it for seconds."""
-        self._prepared = state, self._feed.prepare(state.exchange, _recent_trades(state))
+        self._prepared = state, self._feed.prepare(state.exchange)
 
     def restored(self) -> None:
         self._waiting.clear()
@@ -77,7 +76,7 @@ class FeedKeeper:
         machine = self._state()
         prepared, self._prepared = self._prepared, None
         symbols = prepared[1] if prepared is not None and prepared[0] is machine else None
-        self._feed.restore(machine.exchange, _recent_trades(machine), machine.index, symbols)
+        self._feed.restore(machine.exchange, machine.index, symbols)
         self._schedule()
 
     def _schedule(self) -> None:
@@ -102,7 +101,3 @@ class FeedKeeper:
                 self._feed.apply(index, executions)
             else:
                 self._feed.advance(index)
-
-
-def _recent_trades(machine: StateMachine) -> dict[str, list[Trade]]:
-    return {symbol: machine.recent_trades(symbol) for symbol in machine.exchange.books}

@@ -9,13 +9,12 @@ A refusal holds the refused command as `[type number, field, …]`. The engine c
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
 
 from raftbook.vocabulary.cbor import ARRAY, CborReader
-from raftbook.vocabulary.codes import AUCTION_UNCROSSED, TRADE
 from raftbook.vocabulary.command_bytes import field_count
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, field_counts
 from raftbook.vocabulary.events import EVENT_CLASSES, Event, OrderState, Rejection, Trade
@@ -26,8 +25,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from mypy_extensions import i64
-
-    from raftbook.vocabulary.events import AuctionEvent
 
 
 EVENTS_VERSION: Final = 3
@@ -160,6 +157,7 @@ _split = msgspec.msgpack.Decoder(tuple[msgspec.Raw, ...]).decode
 decode_plain: Final = msgspec.msgpack.Decoder().decode
 """The fields of an event or an order as integers, texts, booleans, None and lists."""
 decode_order: Final = msgspec.msgpack.Decoder(OrderState).decode
+decode_trade: Final = msgspec.msgpack.Decoder(Trade).decode
 
 
 def order_names(raw: bytes) -> tuple[int, bytes, str, str, int]:
@@ -243,12 +241,6 @@ def without_unset(fields: Iterable[Any], least: int) -> list[Any]:
 def decode_events(raw: bytes, count: int) -> tuple[Event, ...]:
     """The events that the engine has written one after the other. O(size)."""
     return tuple([_decode_event(event) for event in split_events(raw, count)])
-
-
-def decode_trades(raw: bytes, count: int) -> list[Trade | AuctionEvent]:
-    """As `decode_events`, but only the trades and the results of auctions."""
-    wanted = [event for event in split_events(raw, count) if kind_of(event) in (TRADE, AUCTION_UNCROSSED)]
-    return cast("list[Trade | AuctionEvent]", [_decode_event(event) for event in wanted])
 
 
 def split_events(raw: bytes, count: int) -> list[bytes]:

@@ -35,7 +35,7 @@ class Node:
 
     def __init__(self, machine: StateMachine, events_kept: int, **laziness: int) -> None:
         self.machine = machine
-        self.feed = Feed(machine.exchange, trades_of(machine), machine.index, events_kept=events_kept, **laziness)
+        self.feed = Feed(machine.exchange, machine.index, events_kept=events_kept, **laziness)
         self.groups: dict[object, Group] = {}
 
     def apply(self, index: int, entry: Entry) -> list[Trade]:
@@ -49,15 +49,11 @@ class Node:
     def restart(self) -> None:
         """From its own snapshot, with nothing remembered."""
         self.machine = StateMachine.from_snapshot(self.machine.to_snapshot())
-        self.feed.restore(self.machine.exchange, trades_of(self.machine), self.machine.index)
+        self.feed.restore(self.machine.exchange, self.machine.index)
 
     def group(self, channel, encoding: Encoding, interval_s: float) -> Group:
         key = (channel.key, encoding, interval_s)
         return self.groups.setdefault(key, Group(channel, encoding, interval_s))
-
-
-def trades_of(machine: StateMachine) -> dict[str, list[Trade]]:
-    return {symbol: machine.recent_trades(symbol) for symbol in machine.exchange.books}
 
 
 def whole(writing) -> Block:
@@ -260,6 +256,3 @@ def test_a_position_that_is_held_is_continued_by_any_node_with_the_same_messages
             for node in others:
                 frames = node.group(channel, Encoding.JSON, 0.0).block_after(node.feed, position).frames
                 assert list(messages_in(frames)) == expected
-    for symbol in SYMBOLS:
-        for node in others:
-            assert node.feed.market(symbol).tape.latest(1_000) == at_once.feed.market(symbol).tape.latest(1_000)

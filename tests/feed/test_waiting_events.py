@@ -14,11 +14,8 @@ from raftbook.engine import (
     Number,
     OrderType,
     Run,
-    SetStatus,
     Side,
     TimeInForce,
-    TradingStatus,
-    Uncross,
 )
 from raftbook.errors import SequenceGapError
 from raftbook.feed import Feed
@@ -36,7 +33,7 @@ class Venue:
     def __init__(self) -> None:
         self.machine = StateMachine()
         self.feed = Feed(
-            self.machine.exchange, {}, 0, events_kept=KEPT, waiting_events=WAITING, most_resting_orders=MOST_RESTING
+            self.machine.exchange, 0, events_kept=KEPT, waiting_events=WAITING, most_resting_orders=MOST_RESTING
         )
         self._sequences = count(1)
         self._ids = count(1)
@@ -103,7 +100,7 @@ def test_a_large_book_is_followed_whoever_asks_since_a_base_of_it_would_take_lon
         venue.apply(venue.order())
     venue.come_and_go(WAITING)
     assert venue.symbol.is_followed
-    restored = Feed(venue.machine.exchange, {}, venue.machine.index, events_kept=1, most_resting_orders=MOST_RESTING)
+    restored = Feed(venue.machine.exchange, venue.machine.index, events_kept=1, most_resting_orders=MOST_RESTING)
     assert restored._symbols["ACME"].is_followed
 
 
@@ -116,7 +113,7 @@ def test_what_is_forgotten_does_not_pile_up(venue):
 
 
 def test_symbols_that_are_quiet_do_not_keep_what_is_forgotten(venue):
-    venue.feed = Feed(venue.machine.exchange, {}, venue.machine.index, events_kept=KEPT, waiting_events=1_000)
+    venue.feed = Feed(venue.machine.exchange, venue.machine.index, events_kept=KEPT, waiting_events=1_000)
     one = Number(1, 0)
     symbols = [f"S{number}" for number in range(20)]
     for symbol in symbols:
@@ -137,27 +134,16 @@ def test_for_one_who_resumes_what_waits_is_folded_by_and_by(venue):
     venue.come_and_go(4 * WAITING)
     behind = venue.feed.sequence("ACME") - 6 * WAITING
     folded = []
-    while not venue.symbol.fold_behind(behind, most=1):
+    while not venue.symbol.fold_after(behind, most=1):
         folded.append(sum(stretch.updates is not None for stretch in venue.symbol._stretches))
     assert folded == list(range(1, len(folded) + 1))
     assert len(folded) > 3
     first = venue.symbol._stretches[0]
     assert first.updates is None, "of before"
     assert len(venue.feed.updates_after("ACME", behind)) == 6 * WAITING
-    assert venue.symbol.fold_behind(behind, most=0)
-    assert venue.symbol.fold_behind(-1), "what is not remembered is not folded"
+    assert venue.symbol.fold_after(behind, most=0)
+    assert venue.symbol.fold_after(-1), "what is not remembered is not folded"
     assert first.updates is None
-
-
-@pytest.mark.parametrize("is_listened_to", [True, False])
-def test_the_last_uncross_is_known_behind_a_base_as_well(venue, is_listened_to):
-    if is_listened_to:
-        venue.feed.listen("ACME")
-    venue.apply(SetStatus("ACME", TradingStatus.AUCTION))
-    venue.apply(venue.order(), venue.order(Side.SELL))
-    venue.apply(Uncross("ACME", TradingStatus.TRADING))
-    venue.come_and_go(3 * WAITING)
-    assert venue.feed.market("ACME").last_uncross.quantity == 9
 
 
 def test_a_symbol_that_somebody_reads_once_is_folded_until_the_next_base(venue):
@@ -190,11 +176,12 @@ def test_no_base_is_taken_of_an_exchange_that_is_ahead(venue):
     assert len(venue.feed.market("ACME").level3) == 2 * WAITING - 1
 
 
-def test_trades_are_counted_once_whether_or_not_the_market_is_read_between(venue):
-    for number in range(1, 5 * WAITING):
+def test_each_update_names_the_trade_before_it_also_after_a_base(venue):
+    for _ in range(2 * WAITING):
         venue.apply(venue.order(), venue.order(Side.SELL))
-        if number % 7 == 0:
-            assert venue.feed.market("ACME").tape.last_trade_id == number
+    assert [trade.trade_id for trade in venue.feed.latest_trades("ACME", 2)] == [2 * WAITING - 1, 2 * WAITING]
+    assert not venue.symbol.is_followed
+    assert [held.previous_trade_id for held in venue.feed.updates_after("ACME", 1)] == [None, *range(1, 2 * WAITING)]
 
 
 def test_a_gap_is_noticed_though_nothing_is_folded(venue):
@@ -205,13 +192,13 @@ def test_a_gap_is_noticed_though_nothing_is_folded(venue):
 
 
 def test_a_symbol_that_begins_without_its_beginning_is_noticed(venue):
-    stranger = Feed(StateMachine().exchange, {}, 0, events_kept=KEPT)
+    stranger = Feed(StateMachine().exchange, 0, events_kept=KEPT)
     with pytest.raises(SequenceGapError, match="ACME: the events before event 2 are missing; start again"):
         stranger.apply(*venue.execute(venue.order()))
 
 
 def test_what_was_forgotten_before_it_was_folded_stays_forgotten_and_forgetting_goes_on(venue):
-    venue.feed = Feed(venue.machine.exchange, {}, venue.machine.index, events_kept=3, waiting_events=100)
+    venue.feed = Feed(venue.machine.exchange, venue.machine.index, events_kept=3, waiting_events=100)
     venue.come_and_go(5)
     venue.feed.market("ACME")
     for _ in range(5):

@@ -217,13 +217,13 @@ async def test_more_accounts_to_cancel_for_than_a_connection_may_have():
 
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_who_resumes_far_behind_where_nobody_listened_is_told_all_of_it_by_and_by(market, monkeypatch, leaves):
-    folded, fold_behind = [], SymbolFeed.fold_behind
+    folded, fold_after = [], SymbolFeed.fold_after
 
     def fold_one(symbol_feed: SymbolFeed, sequence: int) -> bool:
         folded.append(sequence)
-        return fold_behind(symbol_feed, sequence, most=1)
+        return fold_after(symbol_feed, sequence, most=1)
 
-    monkeypatch.setattr(SymbolFeed, "fold_behind", fold_one)
+    monkeypatch.setattr(SymbolFeed, "fold_after", fold_one)
     for first in range(0, 2 * WAITING_EVENTS, 100):
         await market.enter(*(order(f"f{number}", time_in_force="ioc") for number in range(first, first + 100)))
     async with open_stream(market.url) as client:

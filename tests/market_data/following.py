@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from itertools import groupby
 
 from raftbook.engine import Entry, Exchange, Execution, Side, Trade
-from raftbook.market_data import Level2Book, Level3Book, SymbolMarket, TradeTape
-from raftbook.market_data.symbol_base import SymbolBase
+from raftbook.market_data import Level2Book, Level3Book, SymbolMarket
+from raftbook.market_data.symbol_base import SymbolBase, base_of, fold_from
 from raftbook.market_data.symbol_fold import SymbolFold, events_by_symbol
 from raftbook.market_data.values import (
     LevelChange,
@@ -20,29 +20,29 @@ from raftbook.market_data.values import (
 )
 from tests.engine import scripting
 
-TRADES_KEPT = 100_000
-
 
 class Folds(dict[str, SymbolFold]):
     """One for each symbol of an exchange, from its first event or from its present book on."""
 
+    def __init__(self, folds=()) -> None:
+        super().__init__(folds)
+        self.trades = defaultdict(list)
+
     @classmethod
     def of_exchange(cls, exchange: Exchange) -> Folds:
-        bases = {
-            symbol: SymbolBase.of_book(book, exchange.log_index, exchange.time)
-            for symbol, book in exchange.books.items()
-        }
-        return cls({symbol: base.to_fold(TradeTape(TRADES_KEPT)) for symbol, base in bases.items()})
+        bases = {symbol: base_of(book, exchange.log_index, exchange.time) for symbol, book in exchange.books.items()}
+        return cls({symbol: fold_from(base) for symbol, base in bases.items()})
 
     def apply(self, executions: list[Execution]) -> list[MarketUpdate]:
         """An update for each symbol that had events."""
         updates = []
-        for symbol, events in events_by_symbol(executions).items():
+        for symbol, events in events_by_symbol(event for one in executions for event in one.events).items():
             if symbol not in self:
-                self[symbol] = SymbolBase(events[0].instrument).to_fold(TradeTape(TRADES_KEPT))
+                self[symbol] = fold_from(SymbolBase(events[0].instrument))
             for event in events:
                 self[symbol].fold(event)
             updates.append(self[symbol].take_update())
+            self.trades[symbol] += updates[-1].trades
         return updates
 
 
@@ -141,10 +141,10 @@ class Follower:
             assert self.depths[symbol].top == market.top
 
     def check_history(self) -> None:
-        """The tapes have all trades that were followed."""
-        for symbol, fold in self.folds.items():
+        """The updates had all trades that were followed."""
+        for symbol in self.folds:
             trades = [trade for trade in self.trades if trade.symbol == symbol]
-            assert fold.market.tape.latest(len(trades)) == trades
+            assert self.folds.trades[symbol] == trades
 
 
 class FollowedSession(scripting.Session):

@@ -41,5 +41,5 @@ def test_nasdaqs_order_flow_is_followed(order_flow_data: Path):
         assert_equal_market(folds["AMZN"].market, exchange)
     whole = followers["from the beginning"]["AMZN"].market
     trades = sum(line.expected_maker is not None for line in recorded)
-    assert len(whole.tape.latest(10_000)) == trades > 500
+    assert len(followers["from the beginning"].trades["AMZN"]) == trades > 500
     assert len(whole.level3) == sum(1 for side in Side for _ in whole.level3.orders(side))

@@ -121,14 +121,6 @@ def test_a_resting_order_that_trades_keeps_its_place(session):
     assert asks(session) == [(1, 10, 2), (2, 10, 5)]
 
 
-def test_every_symbol_has_its_latest_trades(session):
-    session.run(["instrument BTC price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"])
-    for number, symbol in enumerate(("ACME", "BTC", "ACME")):
-        session.run_lines(f"a buy 1 {symbol} @ 10 id=b{number}\nb sell 1 {symbol} @ 10 id=s{number}")
-    tape = session.follower.folds["ACME"].market.tape
-    assert [[trade.trade_id for trade in tape.latest(limit)] for limit in (0, 1, 9)] == [[], [3], [1, 3]]
-
-
 # --- Icebergs --------------------------------------------------------------------------------------------------------
 
 
@@ -330,7 +322,6 @@ def test_in_an_uncross_both_orders_trade_what_they_show(session):
     assert [trade.quantity for trade in update.trades] == [3, 1, 2]
     assert (bids(session), asks(session)) == ([(2, 12, 3), (1, 12, 4)], [])
     assert update.uncrossed.kind is EventKind.AUCTION_UNCROSSED
-    assert session.market.last_uncross == update.uncrossed
     assert update.status is TradingStatus.TRADING
 
 
