@@ -140,17 +140,20 @@ class WebSocket(Connection):
         rb'\{"request_id":(\d+),"\w+":\{"status":"?(\w+)"?,"'
         rb'(?:code"|origin":"[^"]*","origin_sequence":\w+,"log_index":(\w+),)'
     )
+    refused: Mapping[bytes, int | None] = {b"accepted": 0, b"rejected": 1, b"429": None}
+    log_index = b""
 
     def answers(self) -> Iterator[tuple[int, int | None]]:
         end = 0
         for found in self.answer.finditer(self.rest):
             number, status, log_index = found.groups()
             end = found.end()
-            if status not in (b"accepted", b"rejected", b"429"):
+            if status not in self.refused:
                 raise BenchmarkFailedError(f"a node answered {bytes(self.rest[found.start() : end + 200])!r}")
-            if log_index:
+            if log_index and log_index != self.log_index:
+                self.log_index = log_index
                 self.generator.reported(int(log_index))
-            yield int(number), None if status == b"429" else status == b"rejected"
+            yield int(number), self.refused[status]
         del self.rest[:end]
 
 
@@ -180,10 +183,10 @@ class Http(Connection):
         head = self.answer.match(self.rest)
         if head is None or len(self.rest) < head.end() + int(head[2]):
             return
-        code = bytes(self.rest[head.end() :]).removeprefix(b'{"code":').partition(b",")[0]
-        if not (head[1] in (b"200", b"409") or code in BINANCE_REFUSALS) or b'"status":"pending"' in self.rest:
+        code = bytes(self.rest[head.end() : head.end() + 20]).removeprefix(b'{"code":').partition(b",")[0]
+        if not (head[1] in (b"200", b"409") or code in BINANCE_REFUSALS):  # With a pending report, it is 202.
             raise BenchmarkFailedError(f"a node answered {bytes(self.rest[:600])!r}")
-        refused = self.rest.count(b'"status":"rejected"') if head[1] == b"200" else 1
+        refused = self.rest.count(b'{"status":"rejected"') if head[1] == b"200" else 1
         self.rest.clear()
         yield next(iter(self.sent_at)), refused
 
