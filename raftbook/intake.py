@@ -19,7 +19,7 @@ origin in the sequence in which they were made.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, final
 
 from raftbook.errors import BusyError
 from raftbook.vocabulary.entry_bytes import RawRun
@@ -39,6 +39,17 @@ class IntakeLimits(NamedTuple):
     peer_max_bytes: int = 256 * 1024 * 1024
 
 
+@final
+class _Share:
+    """How many of this node's own submissions wait for one account."""
+
+    __slots__ = ("account", "items")
+
+    def __init__(self, account: str) -> None:
+        self.account = account
+        self.items = 0
+
+
 class Intake:
     """One node's intake. `origin` is the name under which this start of the node numbers its own submissions.
 
@@ -55,9 +66,10 @@ class Intake:
         self._watermarks: dict[str, int] = {}
         self._last_sequence = 0
         self._own_bytes = 0
-        self._own_accounts: dict[int, str] = {}
-        self._account_items: dict[str, int] = {}
-        """By account: how many of this node's own submissions wait. No zeros."""
+        self._own: list[_Share] = []
+        """The share of each own submission that waits, the oldest first."""
+        self._shares: dict[str, _Share] = {}
+        """By account. None is empty."""
         self._peer_items = 0
         self._peer_bytes = 0
         self.taken = 0
@@ -66,12 +78,12 @@ class Intake:
     # What it holds.
 
     def __len__(self) -> int:
-        return len(self._own_accounts) + self._peer_items
+        return len(self._own) + self._peer_items
 
     @property
     def holds_own(self) -> bool:
         """Submissions of this node's own wait."""
-        return bool(self._own_accounts)
+        return bool(self._own)
 
     @property
     def size_bytes(self) -> int:
@@ -109,9 +121,9 @@ class Intake:
             BusyError: they do not fit within the limits; nothing was taken.
         """
         size_bytes = sum(len(raw) for _account, raw in submissions)
-        if len(self._own_accounts) + len(submissions) > self._limits.max_items:
+        if len(self._own) + len(submissions) > self._limits.max_items:
             raise BusyError(
-                f"{len(self._own_accounts)} submissions are waiting to be ordered on this node, "
+                f"{len(self._own)} submissions are waiting to be ordered on this node, "
                 "which is its limit; try again shortly"
             )
         if self._own_bytes + size_bytes > self._limits.max_bytes:
@@ -119,28 +131,41 @@ class Intake:
                 f"{self._own_bytes} bytes of submissions are waiting to be ordered on this node, "
                 "which is its limit; try again shortly"
             )
-        items = self._account_items
-        new_items: dict[str, int] = {}
-        for account, _raw in submissions:
-            new_items[account] = new_items.get(account, items.get(account, 0)) + 1
-        for account, count in new_items.items():
-            if count > self._limits.account_max_items:
-                message = (
-                    f"{items.get(account, 0)} submissions of account {account} are waiting to be "
-                    "ordered, which is the limit; try again shortly"
-                )
-                raise BusyError(message)
-        first_sequence = self._last_sequence + 1
+        self._own += self._take_shares(submissions)
+        sequence = first_sequence = self._last_sequence + 1
         pending = self._pending.setdefault(self.origin, {})
-        for sequence, (account, raw) in enumerate(submissions, start=first_sequence):
+        for _account, raw in submissions:
             pending[sequence] = raw
-            self._own_accounts[sequence] = account
-        items.update(new_items)
+            sequence += 1
         self._own_bytes += size_bytes
         self._last_sequence += len(submissions)
         self.taken += len(submissions)
         self._highest[self.origin] = self._last_sequence
         return first_sequence
+
+    def _take_shares(self, submissions: Sequence[tuple[str, bytes]]) -> list[_Share]:
+        """Count the submissions for their accounts: all of them, or none and raise BusyError."""
+        most = self._limits.account_max_items
+        taken: list[_Share] = []
+        for account, _raw in submissions:
+            share = self._shares.get(account)
+            if share is None:
+                share = self._shares[account] = _Share(account)
+            share.items += 1
+            taken.append(share)
+            if share.items > most:
+                self._release(taken)
+                raise BusyError(
+                    f"{share.items} submissions of account {account} are waiting to be "
+                    "ordered, which is the limit; try again shortly"
+                )
+        return taken
+
+    def _release(self, shares: list[_Share]) -> None:
+        for share in shares:
+            share.items -= 1
+            if not share.items:
+                del self._shares[share.account]
 
     def merge(self, delta: RawRun) -> int:
         """Take in what another node knows; returns how many submissions were taken.
@@ -186,8 +211,7 @@ class Intake:
         items = self._pending[victim]
         held = sorted(items)
         left = [number for number in held[len(held) // 2 :] if victim != origin or number > sequence]
-        for number in left:
-            self._forget(victim, number, len(items.pop(number)))
+        self._drop(victim, left)
         self._highest[victim] = max(items, default=self._watermarks.get(victim, 0))
 
     def _origin_with_gap(self, other_than: str) -> str | None:
@@ -207,23 +231,23 @@ class Intake:
         if not pending:
             return
         if watermark - before <= len(pending):
-            done: Iterable[int] = range(before + 1, watermark + 1)
+            self._drop(origin, range(before + 1, watermark + 1))
         else:
-            done = [sequence for sequence in pending if sequence <= watermark]
-        for sequence in done:
-            raw = pending.pop(sequence, None)
-            if raw is not None:
-                self._forget(origin, sequence, len(raw))
+            self._drop(origin, [sequence for sequence in pending if sequence <= watermark])
 
-    def _forget(self, origin: str, sequence: int, size_bytes: int) -> None:
+    def _drop(self, origin: str, sequences: Iterable[int]) -> None:
+        """Those that are not pending are passed over. Own submissions must be the oldest."""
+        pending = self._pending[origin]
+        take = pending.pop
+        count = len(pending)
+        size_bytes = sum(len(take(sequence, b"")) for sequence in sequences)
+        count -= len(pending)
         if origin == self.origin:
-            account = self._own_accounts.pop(sequence)
-            self._account_items[account] -= 1
-            if not self._account_items[account]:
-                del self._account_items[account]
+            self._release(self._own[:count])
+            del self._own[:count]
             self._own_bytes -= size_bytes
         else:
-            self._peer_items -= 1
+            self._peer_items -= count
             self._peer_bytes -= size_bytes
 
     # What is read from it.

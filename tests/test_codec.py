@@ -28,6 +28,7 @@ from raftbook.vocabulary import (
     encode_snapshot,
     split_entry,
 )
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import (
     AddAsset,
@@ -57,9 +58,11 @@ from raftbook.vocabulary.commands import (
     Withdraw,
 )
 from raftbook.vocabulary.event_bytes import (
-    decode_plain,
     encode_plain,
+    field_at,
+    integer_at,
     order_names,
+    text_at,
     without_unset,
     write_array_head,
     write_integer,
@@ -915,9 +918,10 @@ def plain(value):
 )
 def test_the_names_of_an_order_are_read_by_hand_as_the_general_decoder_reads_them(order_id, names):
     raw = encode_plain([order_id, *names, *["ACME", 1, 1, 1, False, None, *[order_id] * 4, 3, None, None, 0, None, 1]])
-    order_id, client_order_id, account, symbol, status = order_names(raw)
-    assert [order_id, client_order_id.decode(), account, symbol] == decode_plain(raw)[:4]
-    assert status == 3
+    assert order_names(raw) == (order_id, names[0].encode(), names[1])
+    assert text_at(raw, field_at(raw, 3)) == b"ACME"
+    assert [integer_at(raw, field_at(raw, place)) for place in (8, 12, 13)] == [NONE, order_id, 3]
+    assert field_at(raw, 19) == len(raw)
 
 
 @given(st.lists(events, max_size=5))

@@ -323,7 +323,7 @@ class Klines(Timed):
         self.tell(events)
 
     def _add(self, trade: Trade) -> None:
-        candle = candle_of(trade, self._interval.start_of(trade.timestamp))
+        candle = candle_of([trade], self._interval.start_of(trade.timestamp))
         if self._candles and self._candles[-1].start == candle.start:
             self._candles[-1] = joined(self._candles[-1], candle)
         else:

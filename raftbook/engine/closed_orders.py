@@ -131,7 +131,7 @@ class ClosedOrders:
         return queue
 
     def _forget(self, closed: bytes) -> None:
-        order_id, client_order_id, account, _, _ = order_names(closed)
+        order_id, client_order_id, account = order_names(closed)
         del self._orders[order_id]
         of_account = self.by_account[account]
         del of_account[client_order_id]

@@ -46,7 +46,8 @@ from raftbook.vocabulary.codes import (
     UNTRIGGERED,
 )
 from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.event_bytes import order_names
+from raftbook.vocabulary.event_bytes import after_fields, field_at, order_names, text_at
+from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason
 
 if TYPE_CHECKING:
@@ -62,6 +63,8 @@ _SUBMISSION_EXPIRED: Final = Reason.SUBMISSION_EXPIRED
 _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER
 _ENDED_ALREADY: Final = [""] + [f"the order is {status.label} already" for status in OrderStatus]
 """By the number of the status."""
+_SYMBOL_AT: Final = OrderState.__struct_fields__.index("symbol")
+_STATUS_AT: Final = OrderState.__struct_fields__.index("status")
 
 
 def new_order(state: State, request: Request) -> Order | None:
@@ -297,10 +300,10 @@ def _refuse_change(
     if isinstance(known, Order):
         book = state.books[known.symbol]
     elif known is not None:
-        _, _, _, symbol, status = order_names(known)
-        book = state.books[symbol]
+        at = field_at(known, _SYMBOL_AT)
+        book = state.books_by_bytes[text_at(known, at)]
         if reason is _UNKNOWN_ORDER:
-            detail = _ENDED_ALREADY[status]
+            detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _SYMBOL_AT)]]
     elif reason is _UNKNOWN_ORDER:
         detail = "this account has no such order"
     state.journal.refused(kind, state.request, reason, detail, book, known)

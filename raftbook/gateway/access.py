@@ -62,7 +62,7 @@ class AccessControl:
         self._max_body_bytes = config.limits.max_body_bytes
         self.authenticator = Authenticator(service.origin, self._key_of)
         self.of_addresses = RequestLimit("address", config.address_requests_per_s)
-        self._of_keys = RequestLimit("key", config.key_requests_per_s)
+        self.of_keys = RequestLimit("key", config.key_requests_per_s)
         self._holders: weakref.WeakSet[KeyHolder] = weakref.WeakSet()
         self._known: tuple[ApiKeys, int] | None = None
         if self.keys_required:
@@ -117,11 +117,11 @@ class AccessControl:
         """The caller of the current request. Counts the request for its key."""
         if record is None:
             return Caller(None, lambda count: self.of_addresses.charge(address, count))
-        self._of_keys.take(record.key_id)
+        self.of_keys.take(record.key_id)
 
         def count_requests(count: int) -> None:
             self.of_addresses.charge(address, count)
-            self._of_keys.charge(record.key_id, count)
+            self.of_keys.charge(record.key_id, count)
 
         return Caller(record, count_requests, lambda: self.authenticator.current(record))
 
@@ -171,20 +171,21 @@ class StreamAccess:
         """Takes the key in the headers of the handshake, if there is one. A 401 problem refuses the handshake."""
         self._control = control
         self._address = address_of(websocket.scope)
-        self._record: KeyRecord | None = None
+        self.reader = Caller(None)
+        """The caller for whom answers are written."""
         self.end: Callable[[str], None] | None = None
         if control.keys_required:
             token, claim = token_of(websocket.headers), claim_of(websocket.headers)
             if token is not None:
-                self._record = control.authenticator.check_token(token)
+                self.reader.record = control.authenticator.check_token(token)
             elif claim is not None:
-                self._record = self._signed(claim, target_of(websocket.scope))
+                self.reader.record = self._signed(claim, target_of(websocket.scope))
         control.watch(self)
 
     @property
     def is_authenticated(self) -> bool:
         """False if a key is required and the client has not sent one yet."""
-        return self._record is not None or not self._control.keys_required
+        return self.reader.record is not None or not self._control.keys_required
 
     def authenticate(self, fields: Mapping[str, Any]) -> Json:
         """Takes the key in the fields of the op `authenticate`. Returns its key_id, role and accounts."""
@@ -195,7 +196,7 @@ class StreamAccess:
             record = self._signed(SignedClaim(*claim), STREAM_TARGET)
         else:
             malformed("token", "send a read key as token, or else key_id, timestamp, nonce and signature")
-        self._record = record
+        self.reader.record = record
         return {"key_id": record.key_id, "role": record.role.label, "accounts": list(record.accounts)}
 
     def _signed(self, claim: SignedClaim, target: str) -> KeyRecord:
@@ -206,35 +207,32 @@ class StreamAccess:
 
     def check_read(self, account: str | None) -> None:
         """Checks that it may subscribe to the orders of `account`, or to market data if that is None."""
-        caller = self._caller()
-        caller.check_role(Role.READ)
+        self._count_request()
+        self.reader.check_role(Role.READ)
         if account is not None:
-            caller.check_account(account)
+            self.reader.check_account(account)
 
     def check_submit(self, command: Command) -> None:
-        self._caller().check_command(command)
+        self._count_request()
+        self.reader.check_command(command)
 
     def check_current(self) -> None:
-        if self._record is not None:
-            self._control.authenticator.current(self._record)
+        if self.reader.record is not None:
+            self.reader.record = self._control.authenticator.current(self.reader.record)
 
-    @property
-    def reader(self) -> Caller:
-        """The caller for whom answers are written."""
-        return Caller(self._record)
-
-    def _caller(self) -> Caller:
-        """The caller of a request, with its current key. The request is counted."""
-        record = None if self._record is None else self._control.authenticator.current(self._record)
+    def _count_request(self) -> None:
+        """Also checks that the key is still valid."""
         self._control.of_addresses.take(self._address)
-        return self._control.caller(record, self._address)
+        if self.reader.record is not None:
+            self.check_current()
+            self._control.of_keys.take(self.reader.record.key_id)
 
     def end_if_revoked(self) -> None:
         """Ends the connection if its key is no longer valid. Called when keys have changed."""
-        if self._record is None or self.end is None:
+        if self.reader.record is None or self.end is None:
             return
         try:
-            self._control.authenticator.current(self._record)
+            self._control.authenticator.current(self.reader.record)
         except ProblemError as problem:
             self.end(problem.detail)
 
@@ -261,6 +259,8 @@ class RequestLimit:
 
     def take(self, name: str) -> None:
         """Counts one request of `name`. Raises a 429 problem if it is over its limit."""
+        if not self._limiter.rate_per_s:
+            return
         wait_s = self._limiter.take(name, time.monotonic())
         if wait_s > 0:
             raise ProblemError(

@@ -13,7 +13,7 @@ from raftbook.errors import RaftbookError
 from raftbook.gateway import problem_codes
 from raftbook.gateway.body import admission, random_client_order_id, read_array, read_command
 from raftbook.gateway.caller import OF_TRADERS, caller_of
-from raftbook.gateway.disclosure import report_document, report_json, reports_document
+from raftbook.gateway.disclosure import ReportWriter
 from raftbook.gateway.endpoint import MANY, Answer, Endpoint, EndpointRoute
 from raftbook.gateway.query import (
     ACCOUNT,
@@ -26,13 +26,14 @@ from raftbook.gateway.query import (
     Parameter,
     Query,
 )
+from raftbook.gateway.slices import Items
 from raftbook.gateway.submissions import answer_to_unaccepted, refused_report, status_of, submit
 from raftbook.json_format import Json, command_from_json
 from raftbook.json_format.answers import Report
 from raftbook.node import publisher
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.commands import COMMANDS, Command
-from raftbook.vocabulary.types import Role
+from raftbook.vocabulary.types import NEWEST_LEVEL, Role
 
 _ABOUT: Final[Mapping[str, str]] = {
     "new": """Enters an order. Without `client_order_id` it gets a random one, which is in the report.
@@ -158,10 +159,10 @@ async def _submit(service: NodeService, op: str, request: Request, query: Query)
     command = await read_command(request, query, op, service)
     caller.check_command(command)
     (report,) = await submit(service, caller, [command], wait_s)
-    log_index = service.state.index
+    log_index, writer = service.state.index, ReportWriter(service, caller)
     if report.execution is not None and report.execution.accepted:
-        return Answer(report_document(service, report, caller), log_index)
-    return answer_to_unaccepted(report_json(service, report, caller), log_index, wait_s)
+        return Answer(writer.document(report), log_index)
+    return answer_to_unaccepted(writer.json(report), log_index, wait_s)
 
 
 async def _submit_many(service: NodeService, request: Request, query: Query) -> Answer:
@@ -171,12 +172,14 @@ async def _submit_many(service: NodeService, request: Request, query: Query) -> 
     caller.count_commands(len(elements))
     allowed: list[Command] = []
     refusals: dict[int, Json] = {}
+    is_newest = service.state.exchange.feature_level == NEWEST_LEVEL
     for place, element in enumerate(elements):
         try:
             if isinstance(element, RaftbookError):
                 raise element
             caller.check_command(element)
-            service.check_level(element)
+            if not is_newest:
+                service.check_level(element)
             allowed.append(element)
         except RaftbookError as error:
             refusals[place] = refused_report(error)
@@ -184,4 +187,4 @@ async def _submit_many(service: NodeService, request: Request, query: Query) -> 
     told: list[publisher.Report | Json] = [*reports]
     for place, refusal in refusals.items():  # In rising order, so that each gets its own place.
         told.insert(place, refusal)
-    return Answer(reports_document(service, told, caller), service.state.index, status_of(reports))
+    return Answer(Items(told, ReportWriter(service, caller).document), service.state.index, status_of(reports))

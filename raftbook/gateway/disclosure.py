@@ -6,16 +6,17 @@ A caller with a key for some accounts gets the events of these accounts, and wha
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, final
 
 from msgspec import Raw
 
 from raftbook.gateway.caller import Caller
 from raftbook.gateway.slices import Items
-from raftbook.json_format import Json, event_to_json, report_text, report_to_json
+from raftbook.json_format import Json, dumps, event_to_json, report_to_json
+from raftbook.json_format.report_text import report_bytes
 from raftbook.node.publisher import Report
 from raftbook.node.service import NodeService
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.events import (
     AccountEvent,
     Event,
@@ -32,40 +33,49 @@ MANY_EVENTS: Final = 100
 """A report with more events is written in slices."""
 
 
-def report_json(service: NodeService, report: Report, caller: Caller) -> Json:
-    """The report as the client that submitted the command may see it."""
-    execution, instruments = report.execution, service.state.exchange.instruments
-    if execution is None or caller.sees_all:
-        return report_to_json(report.origin, report.sequence, execution, instruments)
-    execution = execution.replaced(events=_visible(execution, caller))
-    json: dict[str, Any] = report_to_json(report.origin, report.sequence, execution, instruments)
-    json["events"] = [without_others(event, caller) for event in json["events"]]
-    return json
+@final
+class ReportWriter:
+    """Writes reports as one caller may see them. They must be its own (`is_own`)."""
 
+    def __init__(self, service: NodeService, caller: Caller) -> None:
+        self._instruments = service.state.exchange.instruments
+        self._caller = caller
+        self._sees_all = caller.sees_all
 
-def report_document(service: NodeService, report: Report, caller: Caller) -> Json | Raw:
-    """Like `report_json`, for an HTTP answer. It is JSON text if the caller may see everything.
+    def text(self, report: Report) -> bytes:
+        """The report as JSON text."""
+        execution = report.execution
+        if execution is None or self._may_have_secrets(execution):
+            return dumps(self.json(report))
+        return report_bytes(report.origin, report.sequence, execution, self._instruments)
 
-    The events of a long report are Items.
-    """
-    execution, instruments = report.execution, service.state.exchange.instruments
-    if execution is None or execution.event_count <= MANY_EVENTS:
-        if execution is None or not caller.sees_all:
-            return report_json(service, report, caller)
-        return Raw(report_text(report.origin, report.sequence, execution, instruments))
-    # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
-    json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), instruments)
-    json["events"] = Items(
-        _visible(execution, caller), lambda event: without_others(event_to_json(event, instruments), caller)
-    )
-    return json
+    def json(self, report: Report) -> Json:
+        execution = report.execution
+        if execution is None or not self._may_have_secrets(execution):
+            return report_to_json(report.origin, report.sequence, execution, self._instruments)
+        execution = execution.replaced(events=_visible(execution, self._caller))
+        json: dict[str, Any] = report_to_json(report.origin, report.sequence, execution, self._instruments)
+        json["events"] = [without_others(event, self._caller) for event in json["events"]]
+        return json
 
+    def document(self, report: Report | Json) -> Json | Raw:
+        """The report in an HTTP answer. The events of a long one are Items. JSON stays as it is."""
+        if not isinstance(report, Report):
+            return report
+        execution = report.execution
+        if execution is None or execution.event_count <= MANY_EVENTS:
+            return Raw(self.text(report))
+        # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
+        json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self._instruments)
+        json["events"] = Items(_visible(execution, self._caller), self._event_json)
+        return json
 
-def reports_document(service: NodeService, reports: Sequence[Report | Json], caller: Caller) -> Items:
-    """An array of reports. Those that are JSON already stay as they are."""
-    return Items(
-        reports, lambda report: report if isinstance(report, dict) else report_document(service, report, caller)
-    )
+    def _event_json(self, event: Event) -> Json:
+        return without_others(event_to_json(event, self._instruments), self._caller)
+
+    def _may_have_secrets(self, execution: Execution) -> bool:
+        """If a command about an order has only one event, that event is about this order."""
+        return not self._sees_all and (execution.event_count != 1 or execution.order_first == NONE)
 
 
 def without_others(event: Json, caller: Caller) -> Json:

@@ -36,10 +36,10 @@ def with_canceled(report: Report, canceled: tuple[OrderEvent, ...]) -> Report:
     *others, last = execution.events
     if isinstance(last, MassCanceled):
         last = replace(last, canceled_count=last.canceled_count + len(canceled))
-        return report._replace(execution=execution.replaced(events=(*canceled, *others, last)))
+        return Report(report.origin, report.sequence, execution.replaced(events=(*canceled, *others, last)))
     assert isinstance(last, Rejection), "a cancel_all ends in one of the two"
     detail = f"{len(canceled)} orders were canceled before that; send it again to cancel the rest"
-    return report._replace(execution=execution.replaced(events=(replace(last, detail=detail),)))
+    return Report(report.origin, report.sequence, execution.replaced(events=(replace(last, detail=detail),)))
 
 
 async def cancel_before(service: NodeService, command: CancelAll, wait_s: float) -> tuple[OrderEvent, ...]:

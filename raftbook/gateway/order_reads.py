@@ -13,7 +13,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.errors import NotHeldError, ProblemError
 from raftbook.gateway import problem_codes
 from raftbook.gateway.caller import caller_of
-from raftbook.gateway.disclosure import is_own, report_document, reports_document
+from raftbook.gateway.disclosure import ReportWriter, is_own
 from raftbook.gateway.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
 from raftbook.gateway.history import CURSOR, CURSOR_HEADER, FROM_TIME, HEADERS, SORT, TO_TIME, answer_from_history
 from raftbook.gateway.order_search import LIVE, Conditions, find_orders, known_count
@@ -111,11 +111,8 @@ class OrderReadHandlers(Handlers):
             if report.execution is not None and not is_own(report.execution, caller):
                 name = f"{report.origin}/{report.sequence}"
                 raise NotHeldError(f"submission {name} does not belong to an account of this key")
-        document = (
-            reports_document(service, reports, caller)
-            if "count" in query
-            else report_document(service, reports[0], caller)
-        )
+        write = ReportWriter(service, caller).document
+        document = Items(reports, write) if "count" in query else write(reports[0])
         return Answer(document, service.state.index, status_of(reports))
 
     @read_endpoint(

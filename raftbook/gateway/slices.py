@@ -89,7 +89,7 @@ def _json(value: object) -> Iterator[bytes]:
     if type(value) is Items:
         separator = b"["
         for elements in _written(value):
-            if any(map(_has_items, elements)):
+            if dict in map(type, elements) and any(map(_has_items, elements)):
                 for element in elements:
                     yield separator
                     yield from _json(element)
@@ -135,7 +135,7 @@ def _cbor_bytes(value: object) -> bytes:
 def _written(items: Items) -> Iterator[list[object]]:
     values, write = items
     for first in range(0, len(values), _TOGETHER):
-        yield [write(value) for value in values[first : first + _TOGETHER]]
+        yield list(map(write, values[first : first + _TOGETHER]))
 
 
 def _has_items(value: object) -> TypeGuard[dict[str, object]]:

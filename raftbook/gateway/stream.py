@@ -28,7 +28,7 @@ from raftbook.gateway.staleness import StaleNotices
 from raftbook.gateway.stream_commands import OrderEntry
 from raftbook.gateway.stream_connection import FrameSocket
 from raftbook.gateway.stream_delivery import Delivery
-from raftbook.gateway.stream_requests import CommandRequest, Request, read_command, read_plain_command
+from raftbook.gateway.stream_requests import Request, read_command
 from raftbook.gateway.stream_session import StreamServer, StreamSession
 from raftbook.gateway.websocket_frames import Encoding
 from raftbook.json_format import Json
@@ -96,38 +96,22 @@ class _Session(StreamSession):
         """Enters the orders at the start of `messages` that need no wait. Returns how many it entered."""
         if self._is_taking or not self._access.is_authenticated:
             return 0
-        requests: list[CommandRequest] = []
-        for data in messages[: self._order_entry.room]:
-            request = read_plain_command(data)
-            if request is None:
-                break
-            requests.append(request)
-        if requests:
+        taken = self._order_entry.take(messages)
+        if taken:
             self._connection.encoding = Encoding.JSON
             self._malformed_in_a_row = 0
-            for request in requests:
-                try:
-                    self._enter(request)
-                except Exception as error:  # noqa: BLE001 (told by `_refuse`)
-                    self._refuse(error, request)
-        return len(requests)
-
-    def _enter(self, request: CommandRequest) -> None:
-        # Check after the last await: the key may have been revoked meanwhile.
-        self._access.check_submit(request.command)
-        self._order_entry.submit(request)
+        return taken
 
     async def _submit(self, request: Request) -> None:
         submission = read_command(request, admission(self._service, self._access.reader))
         check_not_draining(self._service)
         await self._service.wait_joined(timeout_s=submission.wait_s)
-        if not isinstance(submission.command, CancelAll):
-            self._enter(submission)
-            return
+        # Check after each await: the key may have been revoked meanwhile.
         self._access.check_submit(submission.command)
-        canceled = await cancel_before(self._service, submission.command, submission.wait_s)
-        self._access.check_current()
-        self._order_entry.submit(submission._replace(canceled=canceled))
+        if isinstance(submission.command, CancelAll):
+            submission.canceled = await cancel_before(self._service, submission.command, submission.wait_s)
+            self._access.check_current()
+        self._order_entry.submit(submission)
 
     def _check_submit(self, command: CancelAll) -> None:
         self._access.check_submit(command)

@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 import structlog
-from msgspec import Raw
 
 from raftbook.errors import NotHeldError, ProblemError, RaftbookError
 from raftbook.gateway.access import StreamAccess
-from raftbook.gateway.disclosure import report_json
+from raftbook.gateway.disclosure import ReportWriter
 from raftbook.gateway.mass_cancels import with_canceled
 from raftbook.gateway.responses import internal_error, problem_json
 from raftbook.gateway.stream_connection import StreamConnection
-from raftbook.gateway.stream_requests import NO_REQUEST_ID, CommandRequest
-from raftbook.gateway.websocket_frames import Encoding
-from raftbook.json_format import Json, report_text, report_to_json
+from raftbook.gateway.stream_requests import NO_REQUEST_ID, CommandRequest, read_plain_command
+from raftbook.gateway.websocket_frames import Encoding, text_frame
+from raftbook.json_format import Json, report_to_json
 from raftbook.node.publisher import Report
 from raftbook.node.service import NodeService
 
@@ -42,8 +41,8 @@ class OrderEntry:
         self._max_outstanding = max_outstanding
         self._arrived: list[CommandRequest] = []
         """Commands that go to the node in this turn."""
-        self._waiting: dict[int, tuple[CommandRequest, float]] = {}
-        """By sequence: commands that the node has accepted, and the loop time until which each waits for its report."""
+        self._waiting: dict[int, CommandRequest] = {}
+        """By sequence: commands that the node has accepted, and that wait for their reports."""
         self._reported: list[tuple[CommandRequest, Report]] = []
         """Commands that are answered in this turn, with their reports."""
         self._timer: asyncio.TimerHandle | None = None
@@ -52,13 +51,25 @@ class OrderEntry:
     def outstanding(self) -> int:
         return len(self._arrived) + len(self._waiting) + len(self._reported)
 
-    @property
-    def room(self) -> int:
-        """How many more commands may be submitted at once. It is 0 while the node joins its cluster or shuts down."""
-        service = self._service
-        if not service.has_joined or service.draining:
+    def take(self, messages: Sequence[bytes]) -> int:
+        """Submits the orders at the start of `messages`, as far as there is room. Returns how many messages it took."""
+        if not self._service.has_joined or self._service.draining:
             return 0
-        return max(0, self._max_outstanding - self.outstanding)
+        check = self._access.check_submit
+        taken = 0
+        for data in messages[: max(0, self._max_outstanding - self.outstanding)]:
+            request = read_plain_command(data)
+            if request is None:
+                break
+            taken += 1
+            try:
+                check(request.command)
+            except Exception as error:  # noqa: BLE001 (told by `_refuse`)
+                self._refuse(request, error)
+                self._connection.flush()
+            else:
+                self.submit(request)
+        return taken
 
     def submit(self, request: CommandRequest) -> None:
         """Hands the command to the node in this turn of the loop. The answer follows later."""
@@ -84,22 +95,22 @@ class OrderEntry:
             first_sequence = self._service.enter([request.command for request in requests], self._take_reports)
         except RaftbookError as error:
             if len(requests) == 1:
-                self._answer(requests[0], {"error": problem_json(error)})
+                self._refuse(requests[0], error)
             return len(requests) == 1
         except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
             problem = unexpected(error)
             for request in requests:
-                self._answer(request, {"error": problem_json(problem)})
+                self._refuse(request, problem)
             return True
         now = asyncio.get_running_loop().time()
         soonest = float("inf")
-        for sequence, request in enumerate(requests, first_sequence):
-            wait_s = request.wait_s
-            if wait_s > 0:
-                self._waiting[sequence] = (request, now + wait_s)
-                soonest = min(soonest, wait_s)
+        for at, request in enumerate(requests):
+            if request.wait_s > 0:
+                request.waits_until = now + request.wait_s
+                self._waiting[first_sequence + at] = request
+                soonest = min(soonest, request.wait_s)
             else:
-                self._answer_pending(sequence, request)
+                self._answer_pending(first_sequence + at, request)
         if soonest != float("inf"):
             self._wake_at(now + soonest)
         return True
@@ -107,34 +118,34 @@ class OrderEntry:
     # Commands that were executed.
 
     def _take_reports(self, reports: Sequence[Report]) -> None:
-        waiting, reported = self._waiting, self._reported
+        take, reported = self._waiting.pop, self._reported
         if not reported:
             # Answer later in this turn, so that the node can first go on with the log.
             asyncio.get_running_loop().call_soon(self._tell)
         for report in reports:
-            waiter = waiting.pop(report.sequence, None)
-            if waiter is not None:
-                reported.append((waiter[0], report))
+            request = take(report.sequence, None)
+            if request is not None:
+                reported.append((request, report))
 
     def _tell(self) -> None:
         reported, self._reported = self._reported, []
-        reader, instruments = self._access.reader, self._service.state.exchange.instruments
-        sees_all = reader.sees_all
+        writer = ReportWriter(self._service, self._access.reader)
         for request, report in reported:
             try:
-                if request.canceled:
-                    report = with_canceled(report, request.canceled)  # noqa: PLW2901
-                execution = report.execution
-                if execution is None:
-                    result: Json = {"error": problem_json(NotHeldError.of_report(report.origin, report.sequence))}
-                elif sees_all and request.encoding is Encoding.JSON:
-                    result = {"report": Raw(report_text(report.origin, report.sequence, execution, instruments))}
-                else:
-                    result = {"report": report_json(self._service, report, reader)}
-            except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
-                result = {"error": problem_json(unexpected(error))}
-            self._answer(request, result)
+                self._report(request, with_canceled(report, request.canceled) if request.canceled else report, writer)
+            except Exception as error:  # noqa: BLE001 (told by `_refuse`)
+                self._refuse(request, error)
         self._connection.flush()
+
+    def _report(self, request: CommandRequest, report: Report, writer: ReportWriter) -> None:
+        if report.execution is None:
+            raise NotHeldError.of_report(report.origin, report.sequence)
+        if request.encoding is Encoding.JSON:
+            raw_id: Any = b"null" if request.request_id is NO_REQUEST_ID else request.request_id
+            parts = (b'{"request_id":', raw_id, b',"report":', writer.text(report), b"}")
+            self._connection.queue(text_frame(b"".join(parts)))
+        else:
+            self._answer(request, {"report": writer.json(report)})
 
     # Commands that were not executed in time.
 
@@ -150,18 +161,21 @@ class OrderEntry:
         """Answers `pending` to the commands whose time is over."""
         self._timer = None
         now = asyncio.get_running_loop().time()
-        overdue = [(sequence, request) for sequence, (request, until) in self._waiting.items() if until <= now]
+        overdue = [(sequence, request) for sequence, request in self._waiting.items() if request.waits_until <= now]
         for sequence, request in overdue:
             del self._waiting[sequence]
             self._answer_pending(sequence, request)
         if self._waiting:
-            self._wake_at(min(until for _request, until in self._waiting.values()))
+            self._wake_at(min(request.waits_until for request in self._waiting.values()))
         self._connection.flush()
 
     def _answer_pending(self, sequence: int, request: CommandRequest) -> None:
         self._service.stop_waiting(sequence)
         pending = report_to_json(self._service.origin, sequence, None, self._service.state.exchange.instruments)
         self._answer(request, {"report": pending})
+
+    def _refuse(self, request: CommandRequest, error: Exception) -> None:
+        self._answer(request, {"error": problem_json(error if isinstance(error, RaftbookError) else unexpected(error))})
 
     def _answer(self, request: CommandRequest, answer: Json) -> None:
         """Queues the answer until `flush`."""

@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import reduce
+from functools import lru_cache, reduce
 from operator import or_
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, NamedTuple, final
 
 import cbor2
 import msgspec
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET
 
-from raftbook.errors import InvalidCommandError
+from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.feed import AccountBalances, AccountOrders, Channel, market_channel
 from raftbook.feed.channels import MARKET_CHANNELS
 from raftbook.gateway.body import fields_from_cbor, random_client_order_id
 from raftbook.gateway.query import (
     ACCOUNT,
-    MAX_WAIT_S,
-    SUBMISSION_WAIT_S,
     SUBMIT_PARAMETERS,
     SYMBOL,
     Parameter,
@@ -64,7 +62,7 @@ _PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     "cancel_on_disconnect": by_name(ACCOUNT._replace(required=True)),
     "authenticate": by_name(
         integer_parameter("timestamp", "When the client signed, in nanoseconds since the epoch."),
-        *(Parameter(name, {"type": "string"}, "text") for name in ("key_id", "nonce", "signature", "token")),
+        *[Parameter(name, {"type": "string"}, "text") for name in ("key_id", "nonce", "signature", "token")],
     ),
 }
 _SUBMIT: Final = by_name(*SUBMIT_PARAMETERS)
@@ -78,74 +76,78 @@ class Request(NamedTuple):
 
     op: str
     fields: dict[str, object]
-    request_id: object
+    request_id: Any
     encoding: Encoding
 
-    @property
-    def is_command(self) -> bool:
-        return self.op in OPERATIONS
+
+@final
+class CommandRequest:
+    """A command, and how long to wait for its report. `request_id` and `encoding` are as in Request."""
+
+    __slots__ = ("canceled", "command", "encoding", "request_id", "wait_s", "waits_until")
+
+    def __init__(self, command: Command, wait_s: float, request_id: object, encoding: Encoding) -> None:
+        self.command = command
+        self.wait_s = wait_s
+        self.request_id = request_id
+        self.encoding = encoding
+        self.canceled: tuple[OrderEvent, ...] = ()
+        """The orders that were canceled before a `cancel_all`, for its report."""
+        self.waits_until = 0.0
+        """A time of the loop. It is set when the node has taken the command."""
 
 
-class CommandRequest(NamedTuple):
-    """A command, and how long to wait for its report. `request_id` and `encoding` are as in Request.
-
-    `canceled` has the orders that were canceled before a `cancel_all`, for its report.
-    """
-
-    command: Command
-    wait_s: float
-    request_id: object
-    encoding: Encoding
-    canceled: tuple[OrderEvent, ...] = ()
-    is_command: bool = True
-
-
-class _StreamForm(Form, kw_only=True):
-    request_id: msgspec.Raw | UnsetType = UNSET
-    wait: Literal["committed", "pending"] | None = None
-    wait_s: float | None = None
-
-
-_PLAIN: Final[Any] = reduce(or_, [form_of(op, _StreamForm) for op in ("new", "cancel", "replace")])
-_plain_decoder: Final[msgspec.json.Decoder[_StreamForm]] = msgspec.json.Decoder(_PLAIN)
+_FRAME: Final[Any] = msgspec.defstruct(
+    "Frame",
+    [("request_id", msgspec.Raw, NO_REQUEST_ID), ("wait", str, None), ("wait_s", float, None)],
+    bases=(Form,),
+    kw_only=True,
+)
+_ORDER_FRAMES: Final[Any] = reduce(or_, [form_of(op, _FRAME) for op in ("new", "cancel", "replace")])
+_decode_order_frame: Final = msgspec.json.Decoder(_ORDER_FRAMES).decode
 
 
 def read_plain_command(data: bytes) -> CommandRequest | None:
-    """Does the same as `read_request` and `read_command` for most orders in JSON, in a fifth of the time.
+    """An order, cancel or replace in JSON, decoded in one pass. It is checked by the same functions as all commands.
 
-    Returns None for all other frames, and for invalid ones. The general functions explain what is wrong.
+    Returns None for all other frames, and for invalid ones. `read_request` finds their id, which the error needs.
     """
     if len(data) > MAX_COMMAND_JSON_BYTES:
         return None
     try:
-        form = _plain_decoder.decode(data)
+        form = _decode_order_frame(data)
         command = command_from_form(form, random_client_order_id)
-    except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError):
+        return CommandRequest(command, _known_wait_s(form.wait, form.wait_s), _kept_id(form.request_id), Encoding.JSON)
+    except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError):
         return None
-    request_id = form.request_id
-    if request_id is not UNSET:
-        if len(request_id) > MAX_REQUEST_ID_BYTES:
-            return None
-        request_id = request_id.copy()
-    wait_s = form.wait_s
-    if wait_s is None:
-        wait_s = 0.0 if form.wait == "pending" else SUBMISSION_WAIT_S
-    elif form.wait == "pending" or not 0 <= wait_s <= MAX_WAIT_S:
-        return None
-    return CommandRequest(command, wait_s, request_id, Encoding.JSON)
+
+
+def _kept_id(request_id: object) -> object:
+    """The id as it is kept until the answer. Raises a 400 problem if it is too long."""
+    if request_id is NO_REQUEST_ID:
+        return request_id
+    if isinstance(request_id, msgspec.Raw):
+        size_bytes = len(request_id)
+        request_id = request_id.copy()  # Else the whole frame would stay in memory.
+    else:
+        size_bytes = len(cbor2.dumps(request_id))
+    if size_bytes > MAX_REQUEST_ID_BYTES:
+        malformed("request_id", f"has {size_bytes} bytes; send at most {MAX_REQUEST_ID_BYTES}, such as a number")
+    return request_id
+
+
+def _wait_s(wait: object, wait_s: object) -> float:
+    return submission_wait_s(read_values({"wait": wait, "wait_s": wait_s}, _SUBMIT), is_given=wait_s is not None)
+
+
+_known_wait_s: Final = lru_cache(maxsize=64)(_wait_s)
 
 
 def read_request(data: bytes, encoding: Encoding) -> Request:
     """The request that a frame holds. Raises InvalidCommandError, or a 400 problem."""
     fields: dict[str, object] = {}
     fields |= fields_from_json(data) if encoding is Encoding.JSON else fields_from_cbor(data)
-    request_id = fields.pop("request_id", NO_REQUEST_ID)
-    if request_id is not NO_REQUEST_ID:
-        # Copy it, so that the whole frame does not stay in memory.
-        request_id = request_id.copy() if isinstance(request_id, msgspec.Raw) else request_id
-        size_bytes = len(request_id if isinstance(request_id, msgspec.Raw) else cbor2.dumps(request_id))
-        if size_bytes > MAX_REQUEST_ID_BYTES:
-            malformed("request_id", f"has {size_bytes} bytes; send at most {MAX_REQUEST_ID_BYTES}, such as a number")
+    request_id = _kept_id(fields.pop("request_id", NO_REQUEST_ID))
     op = value_of_field(fields.pop("op", None))
     return Request(op if isinstance(op, str) else "", fields, request_id, encoding)
 
@@ -188,5 +190,4 @@ def read_command(request: Request, admit: Admit | None = None) -> CommandRequest
 def command_fields(request: Request) -> tuple[dict[str, object], float]:
     """The fields of the command, and how long to wait for its report."""
     fields = dict(request.fields)
-    given = {name: value_of_field(fields.pop(name, None)) for name in _SUBMIT}
-    return fields, submission_wait_s(read_values(given, _SUBMIT), is_given=given["wait_s"] is not None)
+    return fields, _wait_s(value_of_field(fields.pop("wait", None)), value_of_field(fields.pop("wait_s", None)))

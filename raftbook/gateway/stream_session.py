@@ -19,14 +19,13 @@ from raftbook.gateway.stream_commands import PATH, shown_request_id, unexpected
 from raftbook.gateway.stream_connection import FrameSocket, StreamConnection
 from raftbook.gateway.stream_requests import (
     NO_REQUEST_ID,
-    CommandRequest,
     Request,
     channel_in,
     read_fields,
     read_request,
 )
 from raftbook.gateway.websocket_frames import Encoding
-from raftbook.json_format import Json
+from raftbook.json_format import OPERATIONS, Json
 from raftbook.node.config import LimitsConfig
 from raftbook.vocabulary.commands import CancelAll
 
@@ -188,7 +187,7 @@ class StreamSession(Session):
         self._malformed_in_a_row = 0
 
     async def _carry_out(self, request: Request) -> None:
-        if request.is_command:
+        if request.op in OPERATIONS:
             self._check_authenticated()
             if self._outstanding >= self._limits.max_outstanding_per_connection:
                 raise BusyError(
@@ -233,10 +232,10 @@ class StreamSession(Session):
             answer = {**answer, "request_id": request.request_id}
         self._connection.say(answer, request.encoding)
 
-    def _refuse(self, error: Exception, request: Request | CommandRequest) -> ProblemError:
+    def _refuse(self, error: Exception, request: Request) -> ProblemError:
         """Sends the problem to the client, and returns it."""
         problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
-        if request.is_command:
+        if request.op in OPERATIONS:
             answer: Json = {"request_id": shown_request_id(request.request_id), "error": problem_json(problem)}
         else:
             answer = {"type": "error", "code": problem.code, "detail": problem.detail, **problem.members}

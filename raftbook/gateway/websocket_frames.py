@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from enum import Enum
+from struct import Struct
 from typing import Final
 
 import cbor2
@@ -20,6 +21,9 @@ _FINAL_BINARY: Final = 0x82
 _LONGEST_SHORT: Final = 125
 _LENGTH_OF_16_BITS: Final = 126
 _LENGTH_OF_64_BITS: Final = 127
+_short_head: Final = Struct(">BB").pack
+_medium_head: Final = Struct(">BBH").pack
+_long_head: Final = Struct(">BBQ").pack
 
 
 class Encoding(Enum):
@@ -31,8 +35,12 @@ class Encoding(Enum):
     def frame(self, message: object) -> bytes:
         """The message as one whole frame."""
         if self is Encoding.JSON:
-            return _frame(_FINAL_TEXT, dumps(message))
+            return text_frame(dumps(message))
         return _frame(_FINAL_BINARY, cbor2.dumps(message))
+
+
+def text_frame(payload: bytes) -> bytes:
+    return _frame(_FINAL_TEXT, payload)
 
 
 def frame_in_pieces(encoding: Encoding, message: Json) -> Generator[None, None, bytes]:
@@ -51,7 +59,7 @@ def frame_in_pieces(encoding: Encoding, message: Json) -> Generator[None, None, 
 def _frame(first_byte: int, payload: bytes) -> bytes:
     size_bytes = len(payload)
     if size_bytes <= _LONGEST_SHORT:
-        return bytes((first_byte, size_bytes)) + payload
+        return _short_head(first_byte, size_bytes) + payload
     if size_bytes < 1 << 16:
-        return bytes((first_byte, _LENGTH_OF_16_BITS)) + size_bytes.to_bytes(2, "big") + payload
-    return bytes((first_byte, _LENGTH_OF_64_BITS)) + size_bytes.to_bytes(8, "big") + payload
+        return _medium_head(first_byte, _LENGTH_OF_16_BITS, size_bytes) + payload
+    return _long_head(first_byte, _LENGTH_OF_64_BITS, size_bytes) + payload

@@ -29,7 +29,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftbook.errors import SequenceGapError
-from raftbook.history.items import items_of, place_of
+from raftbook.history.items import place_of
 from raftbook.history.messages import (
     Answered,
     Ask,
@@ -49,6 +49,7 @@ from raftbook.history.messages import (
     frame,
 )
 from raftbook.history.questions import Items, Steps, answer
+from raftbook.history.selection import items_of
 from raftbook.history.store import DamagedFileError, Store, decompress, refusing_damage
 from raftbook.vocabulary.types import DAY_NS
 

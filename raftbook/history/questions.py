@@ -33,7 +33,7 @@ from raftbook.market_data.candles import (
     joined,
 )
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
-from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, split_events
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, of_kind, split_events
 from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 
@@ -440,10 +440,8 @@ class _Stored:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._fresh = SymbolCandles()
-        for item in chain.from_iterable(_fresh(connection)):
-            if kind_of(item) == TRADE:
-                self._fresh.add(decode_trade(item))
+        items = [*chain.from_iterable(_fresh(connection))]
+        self._fresh = SymbolCandles(map(decode_trade, of_kind(items, TRADE)))
 
     def candles(
         self, symbol: str, interval: Interval, first: int, before: int, *, newest_first: bool = False

@@ -22,10 +22,11 @@ from urllib.parse import quote
 import msgspec
 
 from raftbook.errors import SequenceGapError
-from raftbook.history.items import ACCEPTED, head_of, names_in, place_of, trade_id_of
+from raftbook.history.items import ACCEPTED, head_of, place_of, trade_id_of
+from raftbook.history.selection import names_in
 from raftbook.market_data.candles import KEPT, Candle, SymbolCandles, joined
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
-from raftbook.vocabulary.event_bytes import decode_trade, kind_of, split_events
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind, split_events
 from raftbook.vocabulary.types import MAX_INTEGER
 
 ITEMS_PER_BLOCK: Final = 4096
@@ -79,7 +80,7 @@ def refusing_damage() -> Iterator[None]:
     """Raises DamagedFileError for whatever shows that a file is damaged."""
     try:
         yield
-    except (zlib.error, msgspec.DecodeError, SequenceGapError) as error:
+    except (zlib.error, msgspec.DecodeError, UnicodeDecodeError, IndexError, SequenceGapError) as error:
         raise DamagedFileError(str(error)) from error
     except sqlite3.DatabaseError as error:
         if type(error) is sqlite3.DatabaseError:  # Its subclasses have other causes.
@@ -150,7 +151,7 @@ class Store:
         SequenceGapError: trades are missing, or occur twice.
         """
         assert index >= self.index, f"the history at {self.index} does not go back to {index}"
-        trades = [item for item in items if kind_of(item) == TRADE]
+        trades = of_kind(list(items), TRADE)
         last_trade_id = self._last_trade_id
         if trades:
             first, last = trade_id_of(trades[0]), trade_id_of(trades[-1])
@@ -233,28 +234,18 @@ class Store:
                 connection.execute("INSERT INTO fresh VALUES (?, ?, ?)", (last, len(rest), b"".join(rest)))
         self._fresh_count -= packed
 
-    def _add_block(self, items: Sequence[bytes]) -> None:
-        candles = SymbolCandles()
-        names: dict[str, None] = {}
-        trade_id = first_order_id = None
-        for item in items:
-            kind = kind_of(item)
-            if kind == TRADE:
-                trade = decode_trade(item)
-                candles.add(trade)
-                trade_id = trade.trade_id
-                names[trade.symbol] = names[trade.maker_account] = names[trade.taker_account] = None
-            elif kind == ACCEPTED:
-                first_order_id = first_order_id or head_of(item).number
-            elif kind != ORDER_FILLED:
-                names |= {name: None for name in names_in(item) if name is not None}
+    def _add_block(self, items: list[bytes]) -> None:
+        trades = [*map(decode_trade, of_kind(items, TRADE))]
+        trade_id = trades[-1].trade_id if trades else None
+        first_order_id = next((head_of(item).number for item in items if kind_of(item) == ACCEPTED), None)
+        names = names_in(items, trades)
         connection = self._connection
         if trade_id is None:
             (trade_id,) = connection.execute("SELECT ifnull(max(last_trade_id), 0) FROM blocks").fetchone()
         block = (*place_of(items[-1]), trade_id, first_order_id, len(items), compress(items))
         number = connection.execute("INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)", block).lastrowid
         connection.executemany("INSERT INTO places VALUES (?, ?)", [(name, number) for name in names])
-        self._add_candles(candles)
+        self._add_candles(SymbolCandles(trades))
 
     def _add_candles(self, candles: SymbolCandles) -> None:
         for symbol in candles.minutes:
@@ -294,7 +285,8 @@ class Store:
         if first is None:
             return False
         number, last_index, last_time, _, _, item_count, raw = first
-        names = {name for item in decompress(raw, item_count) for name in names_in(item)}
+        items = decompress(raw, item_count)
+        names = names_in(items, [*map(decode_trade, of_kind(items, TRADE))])
         with self._transaction() as connection:
             connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
             places = [(name, number) for name in names]

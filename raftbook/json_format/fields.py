@@ -20,6 +20,7 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN, MOST_ACC
 DEFAULT_ACCOUNT: Final = "default"
 MAX_VALID_FOR_S: Final = 86_400
 """The largest `valid_for_s`: one day."""
+_MOST_KNOWN: Final = 20_000
 
 
 def invalid(field: str, problem: str, expectation: str, nearest: Iterable[str] = ()) -> InvalidCommandError:
@@ -30,35 +31,51 @@ def invalid(field: str, problem: str, expectation: str, nearest: Iterable[str] =
 
 @final
 class FieldReader:
-    """Reads the values that one field of a command has in JSON."""
+    """Reads the values that one field of a command has in JSON.
 
-    __slots__ = ("_kind", "_labels", "_lowest", "_match", "_may_be_null", "_name")
+    Names, words, prices and quantities come again and again, so it remembers those that were valid.
+    """
+
+    __slots__ = ("_is_amount", "_kind", "_known", "_match", "_may_be_null", "_name", "_repeats")
 
     def __init__(self, name: str, kind: Kind, *, may_be_null: bool) -> None:
         self._name = name
         self._kind = kind
         self._may_be_null = may_be_null
-        # What most fields need of their kind.
+        self._is_amount = isinstance(kind, Amount)
+        self._repeats = isinstance(kind, (Amount, Word)) or name in ("symbol", "account")
+        self._known: dict[object, object] = {}
         self._match: Callable[[str], object] | None = (
             (kind.in_json or kind.pattern).fullmatch if isinstance(kind, Text) else None
         )
-        self._labels: dict[str, Any] | None = kind.labels if isinstance(kind, Word) else None
-        self._lowest: int | None = kind.lowest if isinstance(kind, Amount) else None
 
-    def read(self, value: Any) -> Any:
+    def read(self, value: Any) -> object:
         """The value in the command. Raises InvalidCommandError, which names the field."""
-        if self._match is not None:
-            if self._match(value) is None:
+        if not self._repeats:
+            return self._checked(value)
+        if self._is_amount:
+            value = b"" + value  # `bytes(value)` takes three times as long for raw JSON.
+        known = self._known.get(value)
+        if known is None:
+            if len(self._known) >= _MOST_KNOWN:
+                self._known.clear()
+            known = self._known[value] = self._checked(value)
+        return known
+
+    def _checked(self, value: Any) -> object:
+        match = self._match
+        if match is not None:
+            if match(value) is None:
                 noun = self._kind.noun if isinstance(self._kind, Text) else ""
                 raise self._invalid(f"{shown(value)} is not {f'a valid {noun}' if noun else 'valid'}")
             return value
-        if self._labels is not None:
-            member = self._labels.get(value)
-            if member is None:
-                raise self._invalid(f"unknown value {shown(value)}", get_close_matches(value, self._labels, n=1))
-            return member
-        if self._lowest is not None:
-            return self._read_amount(bytes(value), self._lowest)
+        if isinstance(self._kind, Word):
+            labels = self._kind.labels
+            if value not in labels:
+                raise self._invalid(f"unknown value {shown(value)}", get_close_matches(value, labels, n=1))
+            return labels[value]
+        if isinstance(self._kind, Amount):
+            return self._read_amount(value, self._kind.lowest)
         if isinstance(self._kind, Accounts):
             return self._read_accounts(value)
         if isinstance(self._kind, Whole) and not self._kind.lowest <= value <= self._kind.highest:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
 from typing import Any, Final, final
 
 from msgspec import UNSET
@@ -21,11 +20,12 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, Number, OrderType, Role, Tim
 class _FormReader:
     """How to read the forms of one class."""
 
-    __slots__ = ("command", "fields", "first", "is_order")
+    __slots__ = ("command", "fields", "first", "is_order", "names_order")
 
     def __init__(self, form: type[Form]) -> None:
         self.command = command = COMMANDS[str(form.__struct_config__.tag)]
         self.is_order = command is NewOrder
+        self.names_order = "order_id" in command._fields
         declared = fields_of(command)
         self.fields = [
             FieldReader(name, kind, may_be_null=is_optional or (command, name) in HAVE_DEFAULTS)
@@ -35,7 +35,11 @@ class _FormReader:
         """Where the fields of the command begin among those of the form. They stand together and in the same order."""
 
 
-_reader_of: Final = cache(_FormReader)
+_READERS: Final[dict[type[Form], _FormReader]] = {}
+# Compiled, a module's own Final is found at once. Other names are looked up each time.
+_UNSET: Final[object] = UNSET
+_values_of: Final = astuple
+_new_tuple: Final[Any] = tuple.__new__
 _SYMBOL: Final = FieldReader("symbol", SYMBOL.kind, may_be_null=False)
 
 
@@ -43,20 +47,25 @@ def command_from_form(
     form: Form, generate_client_order_id: Callable[[], str] | None, admit: Admit | None = None
 ) -> Command:
     """The command of a form. Raises InvalidCommandError. Without `admit`, it refuses every condition."""
-    reader = _reader_of(type(form))
-    given = astuple(form)
+    reader = _READERS.get(type(form))
+    if reader is None:
+        reader = _READERS[type(form)] = _FormReader(type(form))
+    given = _values_of(form)
     index = reader.first
-    values: list[Any] = []
+    values: list[Any] = [None] * len(reader.fields)
     for field in reader.fields:
         value = given[index]
+        if value is not None and value is not _UNSET:
+            values[index - reader.first] = field.read(value)
         index += 1
-        values.append(None if value is None or value is UNSET else field.read(value))
     if reader.is_order:
         _complete_order(values, generate_client_order_id)
+    elif reader.names_order:
+        _complete_change(values)
     else:
         _complete(reader.command, values)
     # What `command(*values)` does, in half the time.
-    made: Command = tuple.__new__(reader.command, values)
+    made: Command = _new_tuple(reader.command, values)
     symbol = given[index] if index < len(given) else None
     if form.valid_for_s is None and symbol is None:
         return made
@@ -90,14 +99,19 @@ def _complete_order(values: list[Any], generate_client_order_id: Callable[[], st
     values[8] = values[8] or False
 
 
-def _complete(command: type[Command], values: list[Any]) -> None:
-    """Fills in defaults of the other commands, and checks fields that depend on each other."""
-    names = command._fields
-    if names[0] == "account" and values[0] is None:
+def _complete_change(values: list[Any]) -> None:
+    """Of a cancel or replace. `values` begin with account, order id and client order id."""
+    if values[0] is None:
         values[0] = DEFAULT_ACCOUNT
-    if "order_id" in names and (values[1] is None) == (values[2] is None):
+    if (values[1] is None) == (values[2] is None):
         problem = "neither is given" if values[1] is None else "both are given"
         raise InvalidCommandError(f"order_id, client_order_id: {problem}; give exactly one of them", "client_order_id")
+
+
+def _complete(command: type[Command], values: list[Any]) -> None:
+    """Fills in defaults of the other commands."""
+    if command._fields[0] == "account" and values[0] is None:
+        values[0] = DEFAULT_ACCOUNT
     if command is AddInstrument:
         for place in (3, 4):  # tick_size and lot_size are the smallest step.
             values[place] = values[place] or Number(1, values[place - 2])

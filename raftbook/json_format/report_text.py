@@ -47,7 +47,7 @@ from raftbook.json_format.shapes import (
 )
 from raftbook.vocabulary.codes import NEW_ORDER, NONE
 from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, encode_plain
+from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, encode_plain
 from raftbook.vocabulary.events import OrderState, Rejection
 from raftbook.vocabulary.types import FEE_DECIMALS, MAX_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
 
@@ -388,9 +388,7 @@ class EventText:
     def _kept(self, first: i64, end: i64) -> bytes:
         """The fields of an order from `first` to before `end`: numbers and words, which often come again."""
         raw, begin = self.raw, self.at
-        at = begin
-        for _index in range(first, end):
-            at += _SIZES[raw[at]]
+        at = after_fields(raw, begin, end - first)
         raw_fields = raw[begin:at]
         text = self._known.get(raw_fields)
         if text is None:
@@ -559,8 +557,6 @@ _QUANTITY_AT: Final = OrderState.__struct_fields__.index("quantity")
 _KNOWN: Final[dict[bytes, dict[bytes, bytes]]] = {}
 """See `EventText._known`. By the decimals."""
 _MOST_KNOWN: Final = 10_000
-_SIZES: Final = bytes([1] * 0xCC + [2, 3, 5, 9] + [1] * 0x30)
-"""The size of a number or a word, by its first byte."""
 _REFUSAL: Final = SHAPES[Rejection]
 _DUPLICATE: Final = b',"duplicate":'
 _SPEND_AT: Final = NewOrder._fields.index("quantity")
@@ -637,7 +633,14 @@ def record_text(
 
 
 def report_text(origin: str, origin_sequence: int, execution: Execution, instruments: Mapping[str, Instrument]) -> str:
-    """The report of a submission that was executed, as JSON. O(events)."""
+    """Like `report_bytes`, as a string."""
+    return report_bytes(origin, origin_sequence, execution, instruments).decode()
+
+
+def report_bytes(
+    origin: str, origin_sequence: int, execution: Execution, instruments: Mapping[str, Instrument]
+) -> bytes:
+    """The report of a submission that was executed, as JSON in UTF-8. O(events)."""
     execution = execution.as_bytes()
     told = execution.told
     assert told is not None
@@ -675,6 +678,4 @@ def report_text(origin: str, origin_sequence: int, execution: Execution, instrum
     if text.is_duplicate:
         out.write(b',"duplicate":true')
     out.append(125)
-    written = _end(text)
-    # Only the detail of a refusal may have other characters than ASCII. Compiled, Latin-1 takes less time than UTF-8.
-    return written.decode() if text.refusal else written.decode("latin-1")
+    return _end(text)

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from raftbook.json_format.numbers import decimal_text, number_text
-from raftbook.json_format.report_text import event_text, order_text, record_text, report_text
+from raftbook.json_format.report_text import event_text, order_text, record_text, report_bytes
 from raftbook.vocabulary.commands import COMMANDS, Command, Malformed
 from raftbook.vocabulary.event_bytes import encode_event, encode_plain
 from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Event, Indication, OrderState, Trade
@@ -120,7 +120,7 @@ def report_to_json(
             "events": [],
             "next": f"/v1/submissions/{origin}/{origin_sequence}",
         }
-    return _decode(report_text(origin, origin_sequence, execution, instruments))
+    return _decode(report_bytes(origin, origin_sequence, execution, instruments))
 
 
 # --- Commands --------------------------------------------------------------------------------------------------------

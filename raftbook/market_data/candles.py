@@ -6,10 +6,12 @@ trade has no candle.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import date
 from functools import reduce
 from itertools import groupby
+from operator import mul
 from typing import Final, NamedTuple
 
 from raftbook.vocabulary.events import Trade
@@ -84,10 +86,15 @@ class Candle(NamedTuple):
     taker_buy_volume: int
 
 
-def candle_of(trade: Trade, start: int) -> Candle:
-    price, quantity = trade.price, trade.quantity
-    bought = quantity if trade.taker_side == _BUY and not trade.auction else 0
-    return Candle(start, price, price, price, price, quantity, price * quantity, 1, bought)
+def candle_of(trades: Sequence[Trade], start: int) -> Candle:
+    """`trades` are at least one, the oldest first."""
+    prices = [trade.price for trade in trades]
+    quantities = [trade.quantity for trade in trades]
+    notional = sum(map(mul, prices, quantities))
+    bought = sum(trade.quantity for trade in trades if trade.taker_side == _BUY and not trade.auction)
+    return Candle(
+        start, prices[0], max(prices), min(prices), prices[-1], sum(quantities), notional, len(trades), bought
+    )
 
 
 def joined(first: Candle, second: Candle) -> Candle:
@@ -117,18 +124,14 @@ class SymbolCandles:
 
     __slots__ = ("minutes",)
 
-    def __init__(self) -> None:
+    def __init__(self, trades: Iterable[Trade]) -> None:
+        """`trades` come in the order in which they happened."""
+        by_minute: dict[tuple[str, int], list[Trade]] = defaultdict(list)
+        for trade in trades:
+            by_minute[trade.symbol, trade.timestamp // MINUTE_NS].append(trade)
         self.minutes: dict[str, list[Candle]] = {}
-
-    def add(self, trade: Trade) -> None:
-        """Count a trade, which is not older than any before. O(1)."""
-        start = trade.timestamp - trade.timestamp % MINUTE_NS
-        candle = candle_of(trade, start)
-        minutes = self.minutes.setdefault(trade.symbol, [])
-        if minutes and minutes[-1].start == start:
-            minutes[-1] = joined(minutes[-1], candle)
-        else:
-            minutes.append(candle)
+        for (symbol, minute), found in by_minute.items():
+            self.minutes.setdefault(symbol, []).append(candle_of(found, minute * MINUTE_NS))
 
     def of_length(self, symbol: str, length: int) -> Iterator[Candle]:
         return in_intervals(self.minutes.get(symbol, ()), Interval(length, MINUTE_NS))

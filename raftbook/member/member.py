@@ -278,19 +278,22 @@ class Member:
     def encoded(self, commands: Sequence[Command]) -> list[tuple[str, bytes]]:
         """(account, raw command) each, for `submit_encoded`: whoever has very many encodes them by and by."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
-        return [(self._account_of(command), encode_command(command, not_after)) for command in commands]
+        is_newest = self.state.exchange.feature_level == NEWEST_LEVEL
+        encoded = []
+        for command in commands:
+            # The operators' commands take no account's share of the intake.
+            account = command.account if isinstance(command, _OF_AN_ACCOUNT) else ""
+            if not (account and is_newest):
+                self._check_enabled(command)
+            encoded.append((account, encode_command(command, not_after)))
+        return encoded
 
-    def _account_of(self, command: Command) -> str:
-        """Whose share of the intake a command takes; the operators' commands have none.
-
-        Raises as `submit` does if the cluster cannot execute the command yet.
-        """
+    def _check_enabled(self, command: Command) -> None:
+        """Raises as `submit` does if the cluster cannot execute the command yet."""
         exchange = self.state.exchange
         if not exchange.watermarks and first_level(command) > exchange.feature_level:
             raise BusyError("this node does not know the feature level of its cluster yet; try again", REPORT_S)
         check_level(command, exchange.feature_level)
-        if isinstance(command, _OF_AN_ACCOUNT):
-            return command.account
         if isinstance(command, RaiseLevel) and command.level > exchange.feature_level:
             nodes = [node.node_id for node in exchange.nodes.values() if node.removed_at is None]
             reason = why_not(command.level, nodes or self._members, self.releases)
@@ -298,7 +301,6 @@ class Member:
                 raise NotEnabledError(reason)
         if isinstance(command, _OF_NODES) and self._lacks_founders:
             raise BusyError("the leader has yet to enter the configured nodes into the log; try again", REPORT_S)
-        return ""
 
     def submit_encoded(self, commands: Sequence[tuple[str, bytes]]) -> int:
         """See `submit`."""

@@ -35,11 +35,11 @@ def read_plain_frames(data: bytes, at: int) -> PlainFrames:
     payloads: list[bytes] = []
     ends: list[int] = []
     size = len(data)
-    while at + 2 <= size and data[at] == PLAIN:
+    while at + 2 + _MASK_BYTES <= size and data[at] == PLAIN:
         length = data[at + 1] - _MASKED
         mask = at + 2
         if length == _LENGTH_OF_16_BITS:
-            length = int.from_bytes(data[mask : mask + 2], "big")
+            length = data[mask] << 8 | data[mask + 1]
             mask += 2
         elif length < 0 or length == _LENGTH_OF_64_BITS:
             break

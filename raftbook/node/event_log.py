@@ -140,9 +140,10 @@ def log_refused(commands: Sequence[Command], error: RaftbookError) -> None:
 
 def log_answered(reports: Sequence[Report], took_s: float) -> None:
     if _is_wanted(logging.DEBUG):
-        for origin, sequence, execution in reports:
+        for report in reports:
+            execution = report.execution
             status = "pending" if execution is None else "accepted" if execution.accepted else "rejected"
-            submission, took_ms = f"{origin}/{sequence}", round(1e3 * took_s, 3)
+            submission, took_ms = f"{report.origin}/{report.sequence}", round(1e3 * took_s, 3)
             _log.debug("submission answered", submission=submission, status=status, took_ms=took_ms)
 
 

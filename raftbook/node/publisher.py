@@ -10,19 +10,24 @@ import asyncio
 import heapq
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final, final
 
 from raftbook.errors import NotHeldError, NotReadyError
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import NO_ORIGIN
 
 
-class Report(NamedTuple):
+@final
+class Report:
     """What became of one submission; `execution` is None while it is pending."""
 
-    origin: str
-    sequence: int
-    execution: Execution | None
+    # Compiled, a NamedTuple takes ten times as long to make.
+    __slots__ = ("execution", "origin", "sequence")
+
+    def __init__(self, origin: str, sequence: int, execution: Execution | None) -> None:
+        self.origin = origin
+        self.sequence = sequence
+        self.execution = execution
 
 
 _Waiter = tuple[int, int, int, "asyncio.Future[list[Report] | None]"]
@@ -87,8 +92,9 @@ class Publisher:
         listeners = self._listeners[origin]
         told: Callable[[Sequence[Report]], None] | None = None
         reports: list[Report] = []
+        take = listeners.pop
         for report in executed:
-            listener = listeners.pop(report.sequence, None)
+            listener = take(report.sequence, None)
             if listener is None:
                 continue
             if listener is not told:
@@ -160,7 +166,7 @@ class Publisher:
                 break
             if place < count:
                 executions[max(0, place) : place + len(run)] = run[max(0, -place) : count - place]
-        return [Report(origin, sequence, execution) for sequence, execution in enumerate(executions, first_sequence)]
+        return [Report(origin, first_sequence + at, execution) for at, execution in enumerate(executions)]
 
     def listen(
         self, origin: str, first_sequence: int, count: int, listener: Callable[[Sequence[Report]], None]
@@ -199,9 +205,9 @@ class Publisher:
         return executed + reports[len(executed) :]
 
     def _all_held(self, reports: list[Report]) -> list[Report]:
-        for origin, sequence, execution in reports:
-            if execution is None:
-                raise NotHeldError.of_report(origin, sequence)
+        for report in reports:
+            if report.execution is None:
+                raise NotHeldError.of_report(report.origin, report.sequence)
         return reports
 
     async def wait_for_index(self, index: int, *, applied_index: int, timeout_s: float) -> None:

@@ -54,5 +54,5 @@ class RateLimiter:
 
         It makes room for a tenth of all buckets at once, because it looks at every bucket.
         """
-        used = (bucket for bucket in self._full_at_s.items() if bucket[1] > now_s)
+        used = [bucket for bucket in self._full_at_s.items() if bucket[1] > now_s]
         self._full_at_s = dict(deque(used, maxlen=self._most_buckets * 9 // 10))

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from raftbook.history.items import items_of
 from raftbook.history.questions import Find, FindCandles, FindItems, Question, answer
+from raftbook.history.selection import items_of
 from raftbook.history.store import Store, decompress
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import IO, TYPE_CHECKING, Any, Final, NoReturn, cast
 
 import cbor2
-from librt.strings import BytesWriter, read_i16_be, read_i32_be, read_i64_be, write_i64_be
+from librt.strings import BytesWriter, read_i16_be, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i64
 
 from raftbook.vocabulary.turns import let_others_run
@@ -29,30 +29,25 @@ ARRAY: Final = 0x80
 
 def write_head(out: BytesWriter, major_type: int, value: i64) -> None:
     """The shortest head of a CBOR item; for an integer it is the whole item."""
-    # `append` takes variables of type int: compiled code then calls C and not Python.
-    low: int = value & 0xFF
+    # librt's functions take variables of type int, and write integers with a sign: see `event_bytes.write_integer`.
     if value < 24:
-        out.append(major_type | low)
-        return
-    if value < 0x100:
+        short: int = major_type | value
+        out.append(short)
+    elif value < 0x100:
+        byte: int = value
         out.append(major_type | 24)
+        out.append(byte)
     elif value < 0x1_0000:
-        high: int = value >> 8
+        signed: int = value - 2 * (value & 0x8000)
         out.append(major_type | 25)
-        out.append(high)
+        write_i16_be(out, signed)
     elif value < 0x1_0000_0000:
-        first: int = value >> 24
-        second: int = value >> 16 & 0xFF
-        third: int = value >> 8 & 0xFF
+        wide: int = value - 2 * (value & 0x8000_0000)
         out.append(major_type | 26)
-        out.append(first)
-        out.append(second)
-        out.append(third)
+        write_i32_be(out, wide)
     else:
         out.append(major_type | 27)
         write_i64_be(out, value)
-        return
-    out.append(low)
 
 
 def write_item(out: BytesWriter, value: object) -> None:
@@ -70,10 +65,12 @@ def write_item(out: BytesWriter, value: object) -> None:
             write_head(out, UNSIGNED, value)
         else:
             out.write(cbor2.dumps(value, canonical=True))
-    elif isinstance(value, (tuple, list)):
+    elif isinstance(value, tuple):
         write_head(out, ARRAY, len(value))
         for item in value:
             write_item(out, item)
+    elif isinstance(value, list):
+        write_item(out, tuple(value))
     else:
         assert isinstance(value, bytes), f"{type(value).__name__} has no form here"
         write_head(out, BYTES, len(value))
@@ -183,19 +180,6 @@ def end_of_string(raw: bytes, at: i64, major_type: i64) -> i64:
         if size >= 0x1_0000:
             return at + 5 + size
     raise ValueError("no text, or not in its shortest form")
-
-
-def ends_alike(raw: bytes, end: i64, text: bytes, size: i64) -> bool:
-    """Whether `raw` has the last `size` bytes of `text` before `end`. Compiled, a slice takes five times as long."""
-    at = end - size
-    ahead = len(text) - end
-    if end > len(raw):
-        return False
-    while at < end:
-        if raw[at] != text[at + ahead]:
-            return False
-        at += 1
-    return True
 
 
 class CborReader:

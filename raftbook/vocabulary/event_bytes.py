@@ -12,9 +12,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
+from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 
 from raftbook.vocabulary.cbor import ARRAY, CborReader
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import field_count
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, field_counts
 from raftbook.vocabulary.events import EVENT_CLASSES, Event, OrderState, Rejection, Trade
@@ -33,6 +34,7 @@ NIL: Final = 0xC0
 FALSE: Final = 0xC2
 TRUE: Final = 0xC3
 SHORT_ARRAY: Final = 0x90
+_TEXT_8: Final = 0xD9
 _ARRAY_16: Final = 0xDC
 
 encode_plain: Final = msgspec.msgpack.Encoder().encode
@@ -77,7 +79,7 @@ def write_text_bytes(out: BytesWriter, text: bytes) -> None:
     if size < 32:
         out.append(0xA0 | size)
     elif size < 0x100:
-        out.append(0xD9)
+        out.append(_TEXT_8)
         out.append(size)
     else:
         assert size < 0x1_0000, "texts in events are short"
@@ -151,50 +153,69 @@ def write_malformed(out: BytesWriter, command: Malformed) -> None:
     out.write(encode_plain((0, *command)))
 
 
+# --- Single fields, read where they stand ----------------------------------------------------------------------------
+
+_SIZES: Final = bytes([1] * 0xA0 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
+"""The size of a number, a word or a short text, by its first byte. It is 0 for a longer text."""
+
+
+def after_fields(raw: bytes, at: i64, count: i64) -> i64:
+    """Where the `count` fields end that begin at `at`. None of them may be an array."""
+    while count > 0:
+        count -= 1
+        size: i64 = _SIZES[raw[at]]
+        if size == 0:
+            size = 2 + raw[at + 1] if raw[at] == _TEXT_8 else 3 + (raw[at + 1] << 8 | raw[at + 2])
+        at += size
+    return at
+
+
+def field_at(raw: bytes, place: i64, array_at: i64 = 0) -> i64:
+    """Where a field of an event or an order begins."""
+    if raw[array_at] == _ARRAY_16:
+        return after_fields(raw, array_at + 3, place)
+    return after_fields(raw, array_at + 1, place)
+
+
+def integer_at(raw: bytes, at: i64) -> i64:
+    """What `write_integer` has written there."""
+    first: i64 = raw[at]
+    if first < 0x80:
+        return first
+    if first == 0xCD:
+        return raw[at + 1] << 8 | raw[at + 2]
+    if first == 0xCE:
+        signed: int = read_i32_be(raw, at + 1)
+        return signed & 0xFFFF_FFFF
+    if first == 0xCC:
+        return raw[at + 1]
+    if first == 0xCF:
+        return read_i64_be(raw, at + 1)
+    return NONE
+
+
+def text_at(raw: bytes, at: i64) -> bytes:
+    """What `write_text_bytes` has written there."""
+    first: i64 = raw[at]
+    if first < NIL:
+        return raw[at + 1 : at + 1 + first - 0xA0]
+    return raw[at + 2 + first - _TEXT_8 : after_fields(raw, at, 1)]
+
+
+def order_names(raw: bytes) -> tuple[int, bytes, str]:
+    """Of an OrderState: its id, client order id and account. `decode_order` takes much longer."""
+    at = field_at(raw, 0)
+    name_at = after_fields(raw, at, 1)
+    return integer_at(raw, at), text_at(raw, name_at), text_at(raw, after_fields(raw, name_at, 1)).decode()
+
+
 # --- Events as objects -----------------------------------------------------------------------------------------------
 
-_split = msgspec.msgpack.Decoder(tuple[msgspec.Raw, ...]).decode
+_split: Final[Any] = msgspec.msgpack.Decoder(tuple[msgspec.Raw, ...]).decode
 decode_plain: Final = msgspec.msgpack.Decoder().decode
 """The fields of an event or an order as integers, texts, booleans, None and lists."""
 decode_order: Final = msgspec.msgpack.Decoder(OrderState).decode
 decode_trade: Final = msgspec.msgpack.Decoder(Trade).decode
-
-
-def order_names(raw: bytes) -> tuple[int, bytes, str, str, int]:
-    """Of an OrderState: its id, client order id, account, symbol and status. `decode_order` takes much longer."""
-    at: i64 = 4
-    size: i64 = 0
-    order_id: i64 = raw[3]
-    if order_id >= 0x80:
-        size = 1 << (order_id - 0xCC)
-        order_id = 0
-        while size > 0:
-            size -= 1
-            order_id = order_id << 8 | raw[at]
-            at += 1
-    names: list[bytes] = []
-    while len(names) < 3:
-        size = raw[at]
-        at += 1
-        if size < 0xC0:
-            size -= 0xA0
-        elif size == 0xD9:
-            size = raw[at]
-            at += 1
-        else:
-            size = raw[at] << 8 | raw[at + 1]
-            at += 2
-        names.append(raw[at : at + size])
-        at += size
-    at += 4
-    numbers: i64 = 5
-    while numbers > 0:  # From the price to the notional.
-        numbers -= 1
-        head: i64 = raw[at]
-        at += 1
-        if 0xCC <= head <= 0xCF:
-            at += 1 << (head - 0xCC)
-    return order_id, names[0], names[1].decode(), names[2].decode(), raw[at]
 
 
 _decoders: Final = {
@@ -247,12 +268,16 @@ def split_events(raw: bytes, count: int) -> list[bytes]:
     """The bytes of each event. O(size)."""
     head = BytesWriter()
     write_array_head(head, count)
-    return [bytes(event) for event in _split(head.getvalue() + raw)]
+    return [b"" + event for event in _split(head.getvalue() + raw)]  # `bytes(event)` takes three times as long.
 
 
 def kind_of(event: bytes) -> int:
     """The number of its kind."""
     return event[3] if event[0] == _ARRAY_16 else event[1]
+
+
+def of_kind(events: list[bytes], kind: int) -> list[bytes]:
+    return [event for event in events if kind_of(event) == kind]
 
 
 def _decode_event(raw: bytes) -> Event:

@@ -46,7 +46,7 @@ def test_what_is_read_quickly_is_what_is_read_with_care(command, fields):
     data = dumps(command_to_json(command) | fields)
     quick, careful = quickly(data), carefully(data)
     if quick is not None:
-        assert isinstance(careful, tuple), careful
+        assert not isinstance(careful, str), careful
         assert told(quick) == told(careful)
 
 
@@ -54,7 +54,7 @@ def told(request):
     """Equal only where types are, too; Raw is not, though its bytes be the same."""
     request_id = request.request_id
     shown = bytes(memoryview(request_id)) if isinstance(request_id, msgspec.Raw) else request_id
-    return repr(request._replace(request_id=shown))
+    return repr((request.command, request.wait_s, shown, request.encoding))
 
 
 @given(

@@ -12,6 +12,10 @@ from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import NO_ORIGIN
 
 
+def fields(reports):
+    return [(report.origin, report.sequence, report.execution) for report in reports]
+
+
 class Node:
     """A publisher and the watermarks of the state beside it."""
 
@@ -52,14 +56,14 @@ async def test_reports_come_when_the_last_submission_is_executed():
 async def test_what_is_executed_already_is_answered_at_once():
     node = Node()
     executions = node.execute("a", 1, 2)
-    assert await node.wait("a", 1, 2) == [Report("a", 1, executions[0]), Report("a", 2, executions[1])]
+    assert fields(await node.wait("a", 1, 2)) == [("a", 1, executions[0]), ("a", 2, executions[1])]
 
 
 async def test_what_is_pending_when_the_time_is_over_says_so():
     node = Node()
     (executed,) = node.execute("a", 1)
-    assert await node.wait("a", 1, 2, wait_s=0.01) == [Report("a", 1, executed), Report("a", 2, None)]
-    assert await node.wait("a", 1, 2, wait_s=0.0) == [Report("a", 1, executed), Report("a", 2, None)]
+    assert fields(await node.wait("a", 1, 2, wait_s=0.01)) == [("a", 1, executed), ("a", 2, None)]
+    assert fields(await node.wait("a", 1, 2, wait_s=0.0)) == [("a", 1, executed), ("a", 2, None)]
 
 
 async def test_an_executed_submission_that_is_no_longer_held_is_never_called_pending():
@@ -87,7 +91,7 @@ async def test_a_snapshot_wakes_those_whose_executions_it_covers():
         await covered
     assert not later.done()
     (executed,) = node.execute("a", 2)
-    assert await later == [Report("a", 2, executed)]
+    assert fields(await later) == [("a", 2, executed)]
 
 
 async def test_runs_of_one_origin_that_are_apart_in_an_entry_are_reported_together():
@@ -110,8 +114,8 @@ async def test_what_an_entry_did_by_itself_answers_nobody_and_is_not_kept():
         executions = [Execution(*place, 1, 1, accepted=True, order=None, events=()) for place in places]
         node.watermarks["a"] = 1
         node.publisher.executed(executions, node.watermarks)
-    assert await waiting == [Report("a", 1, executions[1])]
-    assert node.publisher.reports(NO_ORIGIN, 0, 1) == [Report(NO_ORIGIN, 0, None)]
+    assert fields(await waiting) == [("a", 1, executions[1])]
+    assert fields(node.publisher.reports(NO_ORIGIN, 0, 1)) == [(NO_ORIGIN, 0, None)]
 
 
 def test_a_listener_is_told_of_each_submission_once_as_it_is_executed():
@@ -119,10 +123,10 @@ def test_a_listener_is_told_of_each_submission_once_as_it_is_executed():
     node.publisher.listen("a", 1, 3, told.extend)
     node.execute("b", 1, 2)
     (first,) = node.execute("a", 1)
-    assert told == [Report("a", 1, first)]
+    assert fields(told) == [("a", 1, first)]
     node.publisher.stop_listening("a", 2)
     _, third = node.execute("a", 2, 3)
-    assert told[1:] == [Report("a", 3, third)]
+    assert fields(told[1:]) == [("a", 3, third)]
     assert node.publisher._listeners == {}
     node.publisher.stop_listening("a", 3)
 
@@ -131,9 +135,9 @@ def test_a_listener_is_told_what_a_snapshot_covers_without_its_execution():
     node, told = Node(), []
     node.publisher.listen("a", 1, 3, told.extend)
     node.publisher.restored({"a": 2})
-    assert told == [Report("a", 1, None), Report("a", 2, None)]
+    assert fields(told) == [("a", 1, None), ("a", 2, None)]
     (third,) = node.execute("a", 3)
-    assert told[2:] == [Report("a", 3, third)]
+    assert fields(told[2:]) == [("a", 3, third)]
     assert node.publisher._listeners == {}
 
 

@@ -8,8 +8,9 @@ import tempfile
 import weakref
 from pathlib import Path
 
-from raftbook.history.items import items_of, trade_id_of
+from raftbook.history.items import trade_id_of
 from raftbook.history.questions import answer
+from raftbook.history.selection import items_of
 from raftbook.history.store import Store
 
 

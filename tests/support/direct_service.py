@@ -15,6 +15,7 @@ from raftbook.member.releases import check_level
 from raftbook.node.config import ClusterConfig, Config, LimitsConfig, NodeConfig
 from raftbook.node.feed_keeper import FeedKeeper
 from raftbook.node.known_nodes import KnownNodes, known_nodes
+from raftbook.node.publisher import Report
 from raftbook.node.status import PeerStatus
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
@@ -30,12 +31,6 @@ if TYPE_CHECKING:
 
 START_TIME = 1_700_000_000_000_000_000
 STEP = 1_000_000
-
-
-class Report(NamedTuple):
-    origin: str
-    sequence: int
-    execution: Execution | None
 
 
 class NodeStatus(NamedTuple):

@@ -26,6 +26,11 @@ def _free_port() -> int:
         return port
 
 
+def _is_open(service: NodeService) -> bool:
+    """With a full disk, it cannot be founded."""
+    return service.ready and (bool(service.state.exchange.watermarks) or service.status().storage_full)
+
+
 @asynccontextmanager
 async def single_node(data_dir: Path, **limits: int) -> AsyncIterator[NodeService]:
     """The service of a cluster of one, founded and ready; whatever would halt the process fails the test."""
@@ -52,7 +57,7 @@ async def single_node(data_dir: Path, **limits: int) -> AsyncIterator[NodeServic
     service.start()
     try:
         async with asyncio.timeout(10):
-            while not (service.ready and service.state.exchange.watermarks):  # noqa: ASYNC110 (no event tells it)
+            while not _is_open(service):  # noqa: ASYNC110 (no event tells it)
                 await asyncio.sleep(0.002)
         yield service
     finally:
