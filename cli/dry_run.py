@@ -24,8 +24,8 @@ from cli.order_file import command_of, lines_of_file
 from cli.output import OutputFormat, print_json, wants_table
 from cli.submission import new_client_order_id
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.listing import Fees
 from raftbook.engine.order import Order, order_of
-from raftbook.engine.settlement import Fees
 from raftbook.engine.triggers import await_trigger
 from raftbook.errors import InvalidCommandError, NotEnabledError
 from raftbook.json_format import (

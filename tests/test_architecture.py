@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import sys
 from functools import cache
 from pathlib import Path
@@ -256,6 +257,17 @@ def test_a_module_imports_only_what_the_table_allows(module):
         return
     assert unit_of(module.name) is not None, f"{module.name} has no place in the table: say who may import whom"
     assert forbidden_imports(module.name, module.tree) == []
+
+
+def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
+    trees = {module.name: module.tree for module in MODULES if within(module.name, [ENGINE])}
+    listed = re.findall(r"^    (\w+)\.py ", ast.get_docstring(trees.pop(ENGINE)), re.MULTILINE)
+    names = [f"{ENGINE}.{name}" for name in listed]
+    assert sorted(names) == sorted(trees)
+    upwards = [
+        (name, above) for at, name in enumerate(names) for above in names[:at] if above in imports_of(trees[name])
+    ]
+    assert upwards == []
 
 
 def test_every_unit_that_exists_is_checked():

@@ -12,7 +12,7 @@ from raftbook.binance.calls import TIMEOUT_S, Call, is_listed
 from raftbook.binance.errors import MALFORMED, UNKNOWN_ORDER, BinanceError
 from raftbook.binance.market import find_trades, named_instruments
 from raftbook.binance.shapes import MILLISECOND_NS, KnownOrder
-from raftbook.engine.settlement import Fees
+from raftbook.engine.listing import Fees
 from raftbook.gateway.order_search import LIVE, Conditions, find_orders, known_count
 from raftbook.gateway.slices import Items
 from raftbook.history.items import ended_order_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from raftbook.engine.settlement import Fees
+from raftbook.engine.listing import Fees
 from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import average_price, number_text

@@ -5,31 +5,35 @@
 No clock, randomness, floats, I/O, logging, threads, or iteration over sets: whoever applies the same log has
 the same state and the same events, on any machine and in any year. Time is the timestamp in the log.
 
+Each file imports only files that stand below it:
+
     exchange.py         executes an entry: expiries, commands, indications; and reads the state
+    snapshot.py         the state as plain values, and back
+    invariants.py       what always holds, as a check of the whole state
+    trading_status.py   instruments, their fees and status, the end of an auction
+    controls.py         accounts that are blocked, and `cancel_after`
+    funds.py            commands about assets, transfers and credit
+    api_keys.py         commands about API keys
+    nodes.py            which nodes belong to the cluster, and which of them should vote
     orders.py           executes commands about orders: recognizes repeated ones, checks them, carries them out
     validation.py       converts a command to the instrument's integer units, or says why it is refused
-    limits.py           the limits of an instrument: quantities, notional, price band, protection; 64 bits
-    matching.py         price-time matching: the one place where an order trades with the book
-    settlement.py       what orders hold, what a market order that buys would cost, what a trade moves
-    self_trade.py       what happens where an order meets one of its own account
-    triggers.py         stops: they wait for a price, are elected, and run as arriving orders
     auction.py          the one price for a whole gathered book, and the trades at it
-    trading_status.py   instruments, their fees and status, the end of an auction
-    funds.py            assets, balances, transfers, credit
-    controls.py         accounts that are blocked, and `cancel_after`
-    api_keys.py         the API keys, and commands about them
-    nodes.py            which nodes belong to the cluster, and which of them should vote
+    triggers.py         stops: they wait for a price, are elected, and run as arriving orders
+    matching.py         price-time matching: the one place where an order trades with the book
+    self_trade.py       what happens where an order meets one of its own account
+    settlement.py       whether an order is paid for, and what a trade moves
+    limits.py           the limits of an instrument: quantities, notional, price band, protection
+    state.py            what the exchange knows: books, accounts, funds, keys, nodes, refusals
+    journal.py          stamps and collects the events
     request.py          a command about an order, read where it stands in the log
-    order.py            one order: its terms, how far it has come, and its account
-    order_book.py       sides of price levels, each a queue of orders: O(1) to add, cancel and find the best
-    state.py            what the exchange knows: books, accounts, keys, nodes, refusals
-    expiry.py           which orders end at which moment of log time
     registry.py         every order that is known, by its id, and the live ones by account
     closed_orders.py    orders that have ended, and how long they are known
     refused_orders.py   refused new orders, so that no copy of one is accepted later
-    journal.py          stamps and collects the events
-    invariants.py       what always holds, as a check of the whole state
-    snapshot.py         the state as plain values, and back
+    expiry.py           which orders end at which moment of log time
+    order_book.py       sides of price levels: O(1) to add, cancel and find the best
+    order.py            one order, the queue at its price, and its account
+    listing.py          the units, assets and fees of an instrument
+    amounts.py          whether an amount fits 64 bits; refusals
 
 The way of a new order, which is the way through the code:
 

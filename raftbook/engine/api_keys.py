@@ -1,4 +1,4 @@
-"""The API keys, and what becomes of each command about them.
+"""What becomes of each command about API keys.
 
 The exchange keeps the keys, so that all nodes have the same ones, but does not use them itself. The node that receives
 a request checks who signed it, and what the key allows (gateway/access.py).
@@ -6,8 +6,7 @@ a request checks who signed it, and what the key allows (gateway/access.py).
 
 from __future__ import annotations
 
-from operator import attrgetter
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING
 
 from raftbook.vocabulary.codes import KEY_CREATED, KEY_REVOKED
 from raftbook.vocabulary.records import KeyRecord
@@ -16,47 +15,6 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason, Role
 if TYPE_CHECKING:
     from raftbook.engine.state import State
     from raftbook.vocabulary.commands import CreateKey, RevokeKey
-
-
-@final
-class ApiKeys:
-    """`records` by key id, as they were created. `most_keys` bounds them; only tests set it.
-
-    `changes` counts the changes since this object was made, so that others notice them. It is not part of the state.
-    """
-
-    __slots__ = ("changes", "key_ids", "most_keys", "records")
-
-    def __init__(self, most_keys: int) -> None:
-        assert most_keys > 0, "a key can be created"
-        self.most_keys = most_keys
-        self.changes = 0
-        self.records: dict[str, KeyRecord] = {}
-        self.key_ids: dict[str, str] = {}
-        """Public key -> key id."""
-
-    def add(self, record: KeyRecord) -> None:
-        """Add a record. It replaces an earlier one of the same key."""
-        self.records[record.key_id] = record
-        self.key_ids[record.public_key] = record.key_id
-        self.changes += 1
-
-    def remove(self, record: KeyRecord) -> None:
-        del self.records[record.key_id]
-        del self.key_ids[record.public_key]
-        self.changes += 1
-
-    def first_revoked(self) -> KeyRecord | None:
-        """Of the revoked keys the one that was revoked first, then the one created first. O(keys)."""
-        revoked = [record for record in self.records.values() if record.revoked_at is not None]
-        return min(revoked, key=attrgetter("revoked_at"), default=None)
-
-    def is_last_admin(self, record: KeyRecord) -> bool:
-        """Whether nobody could create keys any more if this one were revoked. O(keys)."""
-        return record.role is Role.ADMIN and not any(
-            other.role is Role.ADMIN and other.revoked_at is None and other is not record
-            for other in self.records.values()
-        )
 
 
 def fault_of_accounts(role: Role, accounts: tuple[str, ...]) -> str | None:

@@ -13,8 +13,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftbook.engine.limits import product_fits
+from raftbook.engine.amounts import product_fits
 from raftbook.engine.matching import after_fill
+from raftbook.engine.settlement import settle
 from raftbook.vocabulary.codes import AUCTION, AUCTION_UNCROSSED, CANCELED, NONE, ORDER_CANCELED
 from raftbook.vocabulary.events import NO_INDICATION, Indication
 from raftbook.vocabulary.types import MAX_INTEGER, Reason, Side
@@ -87,7 +88,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
             order.level.trade(quantity)
         book.last_trade = price
         if book.listing.settlement is not None:
-            book.listing.settlement.settle(maker, taker, price, quantity)
+            settle(book.listing.settlement, maker, taker, price, quantity)
         journal.traded(book, maker, taker, price, quantity, in_auction=True)
         for order in (maker, taker):
             assert order.level is not None

@@ -1,4 +1,4 @@
-"""Funds: which assets there are, what accounts have of them, and the commands that change this without a trade.
+"""The commands that add assets, and that change balances without a trade.
 
 Over all accounts, the balances of an asset always add up to `came_in`: its deposits minus its withdrawals. Together
 with all credit limits, this fits 64 bits. So no balance can leave them, and no trade needs to check it.
@@ -7,9 +7,10 @@ with all credit limits, this fits 64 bits. So no balance can leave them, and no 
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.limits import Refusal, decimal_text
+from raftbook.engine.amounts import Refusal, decimal_text
+from raftbook.engine.listing import Balance
 from raftbook.vocabulary.codes import (
     ACCOUNT_CHANGED,
     ASSET_ADDED,
@@ -17,79 +18,15 @@ from raftbook.vocabulary.codes import (
     TRANSFERRED,
 )
 from raftbook.vocabulary.commands import Deposit, Transfer, Withdraw
-from raftbook.vocabulary.records import AssetRecord, BalanceRecord
+from raftbook.vocabulary.records import AssetRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 from raftbook.vocabulary.types import MAX_INTEGER, TRANSFERS_KEPT_NS, Number, Reason, TransferType
 
 if TYPE_CHECKING:
-    from mypy_extensions import i64
-
-    from raftbook.engine.order import Account
-    from raftbook.engine.registry import OrderRegistry
     from raftbook.engine.state import State
     from raftbook.vocabulary.commands import AddAsset, SetCredit
 
 MoneyCommand = Deposit | Withdraw | Transfer
-
-
-@final
-class Balance:
-    """What an account has of an asset, in units of the asset. Its orders hold `held` of it."""
-
-    __slots__ = ("amount", "credit_limit", "held")
-
-    def __init__(self) -> None:
-        self.amount: i64 = 0
-        self.credit_limit: i64 = 0
-        self.held: i64 = 0
-
-    @property
-    def free(self) -> i64:
-        return self.amount + self.credit_limit - self.held
-
-
-@final
-class Funds:
-    """`assets`, `came_in` and `credit` are by asset. `credit` is the sum of all its credit limits.
-
-    `transfers` holds, for each account and by reference, what was answered, the oldest first.
-    """
-
-    __slots__ = ("assets", "came_in", "credit", "transfers")
-
-    def __init__(self) -> None:
-        self.assets: dict[str, AssetRecord] = {}
-        self.came_in: dict[str, int] = {}
-        self.credit: dict[str, int] = {}
-        self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
-
-    def add_asset(self, record: AssetRecord) -> None:
-        self.assets[record.asset] = record
-        self.came_in[record.asset] = self.credit[record.asset] = 0
-
-    def has_room_for(self, asset: str, amount: int) -> bool:
-        """Whether all balances and credit limits of the asset still fit 64 bits if so much is added."""
-        return self.came_in[asset] + self.credit[asset] + amount <= MAX_INTEGER
-
-    def balance(self, account: Account, asset: str) -> Balance:
-        """What the account has of this asset. O(1)."""
-        # With the same object as its name everywhere, a balance is found faster.
-        return account.balance(self.assets[asset].asset)
-
-    def remember(self, answered: AnsweredTransfer) -> None:
-        self.transfers.setdefault(answered.account, OrderedDict())[answered.reference] = answered
-
-    def balances(self, registry: OrderRegistry, account: str | None, asset: str | None) -> list[BalanceRecord]:
-        """Those that are not zero, sorted by account and asset."""
-        found: list[BalanceRecord] = []
-        for name in sorted(registry.accounts) if account is None else [account]:
-            known = registry.accounts.get(name)
-            for of_asset, balance in sorted(known.balances.items()) if known is not None else ():
-                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit):
-                    decimals = self.assets[of_asset].decimals
-                    amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
-                    found.append(BalanceRecord(name, of_asset, *[Number(amount, decimals) for amount in amounts]))
-        return found
 
 
 _TOO_MUCH: Final = Refusal(

@@ -43,8 +43,8 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, DAY_NS, MAX_INTEGER, MOST_NO
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.order import Account
-    from raftbook.engine.order_book import OrderBook, PriceLevel
+    from raftbook.engine.order import Account, PriceLevel
+    from raftbook.engine.order_book import OrderBook
     from raftbook.engine.refused_orders import RefusedOrdersOfAccount
     from raftbook.engine.registry import OrderRegistry
     from raftbook.engine.state import State

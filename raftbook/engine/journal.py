@@ -43,9 +43,9 @@ from raftbook.vocabulary.execution import Execution, Told, Touched
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.listing import Fees
     from raftbook.engine.order_book import OrderBook
     from raftbook.engine.request import Request
-    from raftbook.engine.settlement import Fees
     from raftbook.vocabulary.commands import CancelAll
     from raftbook.vocabulary.events import Indication
     from raftbook.vocabulary.types import Reason

@@ -5,8 +5,9 @@ Percentages are integers in hundredths of a percent, and every comparison is exa
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
+from raftbook.engine.amounts import Refusal
 from raftbook.vocabulary.codes import BUY, NONE
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
@@ -17,7 +18,6 @@ from raftbook.vocabulary.types import (
     MOST_FEE,
     MOST_PERCENT,
     PERCENT_DECIMALS,
-    POWERS_OF_TEN,
     Reason,
     SelfTradePrevention,
 )
@@ -31,35 +31,6 @@ if TYPE_CHECKING:
 
 _WHOLE: Final = 100 * 10**PERCENT_DECIMALS
 """A hundred percent, in hundredths of a percent."""
-
-
-_SMALL_FACTOR: Final = 0x4000_0000
-_SMALL_PART: Final = 0x1FFF_FFFF_FFFF_FFFF
-
-
-def product_fits(price: i64, quantity: i64, more: i64) -> bool:
-    """Whether price times quantity plus `more` fits a signed 64-bit integer. None of the three is negative.
-
-    Compiled, the engine's integers would overflow in silence.
-    """
-    if price < _SMALL_FACTOR and quantity < _SMALL_FACTOR and more < _SMALL_PART:
-        return True
-    exact_price: int = price
-    exact_quantity: int = quantity
-    exact_more: int = more
-    return exact_price * exact_quantity + exact_more <= MAX_INTEGER
-
-
-class Refusal(NamedTuple):
-    """Why a command is refused. `detail` says what to do, if the reason alone does not."""
-
-    reason: Reason
-    detail: str | None
-
-
-def decimal_text(units: int, decimals: int) -> str:
-    whole, fraction = divmod(units, POWERS_OF_TEN[decimals])
-    return f"{whole}.{fraction:0{decimals}d}" if decimals else str(whole)
 
 
 def band_around(last_price: int, band: int) -> tuple[int, int]:

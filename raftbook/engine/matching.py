@@ -20,8 +20,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.limits import product_fits, set_reach
+from raftbook.engine.amounts import product_fits
+from raftbook.engine.limits import set_reach
 from raftbook.engine.self_trade import available_to, prevent_self_trade
+from raftbook.engine.settlement import settle
 from raftbook.vocabulary.codes import (
     AUCTION,
     CANCELED,
@@ -40,8 +42,8 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.journal import Journal
-    from raftbook.engine.order import Order
-    from raftbook.engine.order_book import BookSide, OrderBook, PriceLevel
+    from raftbook.engine.order import Order, PriceLevel
+    from raftbook.engine.order_book import BookSide, OrderBook
     from raftbook.engine.registry import OrderRegistry
 
 # Compiled, a module's own Final is found at once; an enum's member is looked up each time.
@@ -147,7 +149,7 @@ def _trade(
         level.trade(quantity)
         book.last_trade = price
         if settlement is not None:
-            settlement.settle(maker, taker, price, quantity)
+            settle(settlement, maker, taker, price, quantity)
         journal.traded(book, maker, taker, price, quantity, in_auction=False)
         after_fill(maker, level, makers, book, registry, journal)
     return None

@@ -1,17 +1,18 @@
-"""An order, its form in events and in snapshots, and the account that owns it.
+"""An order, its form in events and in snapshots, the queue in which it waits, and the account that owns it.
 
 Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter, write_i32_be
 
-from raftbook.engine.funds import Balance
-from raftbook.engine.limits import product_fits
-from raftbook.engine.settlement import Fees
+from raftbook.engine.amounts import product_fits
+from raftbook.engine.listing import Balance, Fees
+from raftbook.vocabulary.cbor import CborReader
 from raftbook.vocabulary.codes import NONE, OPEN, UNTRIGGERED, or_none
 from raftbook.vocabulary.event_bytes import (
     FALSE,
@@ -26,8 +27,7 @@ from raftbook.vocabulary.snapshot_rows import TermsRow
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.order_book import Listing, PriceLevel
-    from raftbook.engine.request import Request
+    from raftbook.engine.listing import Listing
     from raftbook.vocabulary.events import OrderState
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
 
@@ -71,6 +71,30 @@ class Terms:
             and self.display_quantity == other.display_quantity
             and self.expire_time == other.expire_time
         )
+
+
+class OrderRequest(CborReader):
+    """What a new order says besides its account and its terms. request.py reads it from the log."""
+
+    __slots__ = (
+        "client_order_id",
+        "order_type",
+        "post_only",
+        "self_trade_prevention",
+        "side",
+        "symbol",
+        "time_in_force",
+    )
+
+    def __init__(self) -> None:
+        super().__init__(b"", 0)
+        self.symbol = ""
+        self.client_order_id = b""
+        self.side: i64 = NONE
+        self.order_type: i64 = NONE
+        self.time_in_force: i64 = NONE
+        self.post_only = False
+        self.self_trade_prevention: i64 = NONE
 
 
 @final
@@ -118,7 +142,7 @@ class Order:
         "time_in_force",
     )
 
-    def __init__(self, order_id: i64, account: Account, request: Request, listing: Listing, terms: Terms) -> None:
+    def __init__(self, order_id: i64, account: Account, request: OrderRequest, listing: Listing, terms: Terms) -> None:
         """The order that `request` enters."""
         self.order_id = order_id
         self.client_order_id = request.client_order_id
@@ -169,11 +193,27 @@ class Order:
         self.leaves_quantity -= quantity
         self.notional += price * quantity
 
+    def hold(self) -> None:
+        """Let a waiting order hold what it needs now. O(1)."""
+        settlement, fees = self.listing.settlement, self.fees
+        assert settlement is not None, "the order is not backed by money"
+        assert fees is not None, "an order that is backed by money has fees"
+        held = settlement.needed(self.side, self.price, self.leaves_quantity, fees)
+        self.account.balance(settlement.asset_of(self.side)).held += held - self.held
+        self.held = held
+
+    def release(self) -> None:
+        """The order waits no more. O(1)."""
+        settlement = self.listing.settlement
+        assert settlement is not None, "the order is not backed by money"
+        self.account.balance(settlement.asset_of(self.side)).held -= self.held
+        self.held = 0
+
     def notional_fits(self) -> bool:
         """Whether the notional fits 64 bits if all that is left trades at the order's own price."""
         return product_fits(self.price, self.leaves_quantity, self.notional)
 
-    def matches(self, request: Request) -> bool:
+    def matches(self, request: OrderRequest) -> bool:
         """Whether `request` has the same values in all fields that a replace cannot change."""
         listing, prevention = self.listing, request.self_trade_prevention
         return (
@@ -267,6 +307,104 @@ class Order:
 
 
 @final
+class PriceLevel:
+    """The queue of the orders at one price, longest waiting first.
+
+    `quantity` is what the orders show together, `hidden_quantity` what they do not. Both may be beyond 64 bits: of
+    stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
+    needs (settlement.py).
+    """
+
+    __slots__ = ("head", "hidden_quantity", "order_count", "price", "quantity", "rank", "tail")
+
+    def __init__(self, price: i64, rank: i64) -> None:
+        self.price = price
+        self.rank = rank
+        self.quantity: int = 0
+        self.hidden_quantity: int = 0
+        self.order_count: i64 = 0
+        self.head: Order | None = None
+        self.tail: Order | None = None
+
+    def append(self, order: Order) -> None:
+        """Join the back of the queue. O(1)."""
+        last = self.tail
+        if last is None:
+            self.head = order
+        else:
+            last.next = order
+        order.previous = last
+        order.level = self
+        self.tail = order
+        self._count(order, 1)
+        if order.fees is not None:
+            order.hold()
+
+    def remove(self, order: Order) -> None:
+        """Leave the queue from any place in it. O(1)."""
+        before, after = order.previous, order.next
+        if before is None:
+            self.head = after
+        else:
+            before.next = after
+        if after is None:
+            self.tail = before
+        else:
+            after.previous = before
+        order.level = None
+        order.previous = None
+        order.next = None
+        self._count(order, -1)
+        if order.held != 0:
+            order.release()
+
+    def _count(self, order: Order, sign: i64) -> None:
+        # As variables of type int, which has no bounds, also where this is compiled.
+        shown: int = sign * (order.leaves_quantity - order.hidden_quantity)
+        hidden: int = sign * order.hidden_quantity
+        self.quantity += shown
+        if hidden:
+            self.hidden_quantity += hidden
+        self.order_count += sign
+
+    def has_room_for(self, quantity: int) -> bool:
+        """Whether all quantities at this price still fit 64 bits if this one is added."""
+        # Compiled, a comparison with MAX_INTEGER takes longer.
+        return (self.quantity + self.hidden_quantity + quantity) >> 63 == 0
+
+    def trade(self, quantity: int) -> None:
+        """An order of the queue has traded so much of what it shows."""
+        self.quantity -= quantity
+
+    def reduce(self, order: Order, quantity: i64) -> None:
+        """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
+
+        The order keeps its place, and something to show. O(1).
+        """
+        assert order.level is self, "the order waits at another level"
+        assert 0 <= quantity < order.leaves_quantity, "an order in the queue must keep something"
+        self._count(order, -1)
+        order.leaves_quantity -= quantity
+        order.hidden_quantity = max(0, order.hidden_quantity - quantity)
+        self._count(order, 1)
+        if order.fees is not None:
+            order.hold()
+
+    def refresh(self, order: Order) -> None:
+        """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""
+        self.remove(order)
+        order.hidden_quantity = max(0, order.leaves_quantity - order.display_quantity)
+        self.append(order)
+
+    def __iter__(self) -> Iterator[Order]:
+        """Every order, longest waiting first."""
+        order = self.head
+        while order is not None:
+            yield order
+            order = order.next
+
+
+@final
 class Account:
     """One account's live orders by client order id, in order-id order, with the untriggered stops.
 
@@ -293,7 +431,7 @@ class Account:
         return balance
 
 
-def order_of(row: OrderRow, request: Request, listing: Listing, account: Account) -> Order:
+def order_of(row: OrderRow, request: OrderRequest, listing: Listing, account: Account) -> Order:
     """An order from a snapshot: `request` enters it again. The invariants check its terms when all is restored."""
     request.client_order_id = row.client_order_id.encode()
     request.side = row.side

@@ -21,12 +21,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol, final
 
-from librt.strings import BytesWriter
 from sortedcontainers import SortedList
 
-from raftbook.engine.settlement import rehold, release
+from raftbook.engine.listing import Listing
+from raftbook.engine.order import PriceLevel
 from raftbook.vocabulary.codes import BUY, NONE, SELL, TRADING, UNTRIGGERED, or_none
-from raftbook.vocabulary.event_bytes import write_text
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
 
@@ -36,106 +35,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.order import Order
-    from raftbook.engine.settlement import Settlement
     from raftbook.vocabulary.records import Instrument
-
-
-@final
-class PriceLevel:
-    """The queue of the orders at one price, longest waiting first.
-
-    `quantity` is what the orders show together, `hidden_quantity` what they do not. Both may be beyond 64 bits: of
-    stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
-    needs (settlement.py).
-    """
-
-    __slots__ = ("head", "hidden_quantity", "order_count", "price", "quantity", "rank", "tail")
-
-    def __init__(self, price: i64, rank: i64) -> None:
-        self.price = price
-        self.rank = rank
-        self.quantity: int = 0
-        self.hidden_quantity: int = 0
-        self.order_count: i64 = 0
-        self.head: Order | None = None
-        self.tail: Order | None = None
-
-    def append(self, order: Order) -> None:
-        """Join the back of the queue. O(1)."""
-        last = self.tail
-        if last is None:
-            self.head = order
-        else:
-            last.next = order
-        order.previous = last
-        order.level = self
-        self.tail = order
-        self._count(order, 1)
-        if order.fees is not None:
-            rehold(order)
-
-    def remove(self, order: Order) -> None:
-        """Leave the queue from any place in it. O(1)."""
-        before, after = order.previous, order.next
-        if before is None:
-            self.head = after
-        else:
-            before.next = after
-        if after is None:
-            self.tail = before
-        else:
-            after.previous = before
-        order.level = None
-        order.previous = None
-        order.next = None
-        self._count(order, -1)
-        if order.held != 0:
-            release(order)
-
-    def _count(self, order: Order, sign: i64) -> None:
-        # As variables of type int, which has no bounds, also where this is compiled.
-        shown: int = sign * (order.leaves_quantity - order.hidden_quantity)
-        hidden: int = sign * order.hidden_quantity
-        self.quantity += shown
-        if hidden:
-            self.hidden_quantity += hidden
-        self.order_count += sign
-
-    def has_room_for(self, quantity: int) -> bool:
-        """Whether all quantities at this price still fit 64 bits if this one is added."""
-        # Compiled, a comparison with MAX_INTEGER takes longer.
-        return (self.quantity + self.hidden_quantity + quantity) >> 63 == 0
-
-    def trade(self, quantity: int) -> None:
-        """An order of the queue has traded so much of what it shows."""
-        self.quantity -= quantity
-
-    def reduce(self, order: Order, quantity: i64) -> None:
-        """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
-
-        The order keeps its place, and something to show. O(1).
-        """
-        assert order.level is self, "the order waits at another level"
-        assert 0 <= quantity < order.leaves_quantity, "an order in the queue must keep something"
-        self._count(order, -1)
-        order.leaves_quantity -= quantity
-        order.hidden_quantity = max(0, order.hidden_quantity - quantity)
-        self._count(order, 1)
-        if order.fees is not None:
-            rehold(order)
-
-    def refresh(self, order: Order) -> None:
-        """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""
-        self.remove(order)
-        order.hidden_quantity = max(0, order.leaves_quantity - order.display_quantity)
-        self.append(order)
-
-    def __iter__(self) -> Iterator[Order]:
-        """Every order, longest waiting first."""
-        order = self.head
-        while order is not None:
-            yield order
-            order = order.next
 
 
 class SortedRanks(Protocol):
@@ -235,45 +135,6 @@ class BookSide(Ladder):
     def depth(self, limit: int | None = None) -> list[tuple[int, int]]:
         """(price, visible quantity) of the best `limit` levels, or of all, best first. O(levels returned)."""
         return [(level.price, level.quantity) for level in self.best_levels(limit)]
-
-
-@final
-class Listing:
-    """`is_limited` says whether the instrument has limits at all. `settlement` is None if it has no assets.
-
-    `closed_net_quantity` is what closed orders had bought minus what they had sold, also those that are forgotten. With
-    it, bought = sold can be checked for ever. Only its value modulo 2**63 counts.
-    """
-
-    __slots__ = (
-        "closed_net_quantity",
-        "instrument",
-        "is_limited",
-        "lot_size",
-        "price_decimals",
-        "quantity_decimals",
-        "self_trade_prevention",
-        "settlement",
-        "symbol",
-        "text",
-        "tick_size",
-    )
-
-    def __init__(self, instrument: Instrument) -> None:
-        self.instrument = instrument
-        self.symbol = instrument.symbol
-        self.price_decimals: i64 = instrument.price_decimals
-        self.quantity_decimals: i64 = instrument.quantity_decimals
-        self.tick_size: i64 = instrument.tick_size
-        self.lot_size: i64 = instrument.lot_size
-        self.self_trade_prevention: i64 = int(instrument.self_trade_prevention)
-        self.settlement: Settlement | None = None
-        self.is_limited = any(limit is not None for limit in instrument.limits)
-        out = BytesWriter()
-        write_text(out, instrument.symbol)
-        self.closed_net_quantity: i64 = 0
-        self.text = out.getvalue()
-        """The symbol as events have it."""
 
 
 @final

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.limits import Refusal
+from raftbook.engine.amounts import Refusal
 from raftbook.engine.matching import arrive
 from raftbook.engine.order import Order, Terms
 from raftbook.engine.refused_orders import content_of

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from raftbook.engine.order import Terms
+from raftbook.engine.order import OrderRequest, Terms
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.cbor import FALSE, NULL, TEXT, TRUE, UNSIGNED, CborReader, end_of_string
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
@@ -72,7 +72,7 @@ class _Names:
 
 
 @final
-class Request(CborReader):
+class Request(OrderRequest):
     """`trusted` commands come from a program that uses the engine as a library: they may have values that the log
     refuses, such as a quantity of zero, which the engine then refuses with an event.
     """
@@ -84,7 +84,6 @@ class Request(CborReader):
         "account",
         "begin",
         "book",
-        "client_order_id",
         "display_quantity",
         "display_quantity_decimals",
         "end",
@@ -96,27 +95,21 @@ class Request(CborReader):
         "not_after",
         "number_decimals",
         "order_id",
-        "order_type",
         "original",
-        "post_only",
         "price",
         "price_decimals",
         "quantity",
         "quantity_decimals",
-        "self_trade_prevention",
-        "side",
         "spend",
         "spend_decimals",
         "stop_price",
         "stop_price_decimals",
-        "symbol",
         "terms",
-        "time_in_force",
     )
 
     def __init__(self, books: dict[bytes, OrderBook], accounts: dict[bytes, Account]) -> None:
         """`books` and `accounts` are those that exist, by the name as commands have it."""
-        super().__init__(b"", 0)
+        super().__init__()
         self._books = books
         self._accounts = accounts
         self._names: dict[bytes, _Names] = {}
@@ -128,19 +121,13 @@ class Request(CborReader):
         """What the caller gave, if it came as an object."""
         self.malformed: Malformed | None = None
         """Stands for bytes that are not a command."""
-        self.symbol = ""
         self.book: OrderBook | None = None
         """That of the symbol, None if there is none."""
         self.account = ""
         self.known_account: Account | None = None
-        self.client_order_id = b""
         self.known_order: Order | None = None
         """The account's live order of this client order id."""
         self.order_id: i64 = NONE
-        self.side: i64 = NONE
-        self.order_type: i64 = NONE
-        self.time_in_force: i64 = NONE
-        self.post_only = False
         self.price: i64 = NONE
         self.price_decimals: i64 = 0
         self.quantity: i64 = NONE
@@ -150,7 +137,6 @@ class Request(CborReader):
         self.display_quantity: i64 = NONE
         self.display_quantity_decimals: i64 = 0
         self.expire_time: i64 = NONE
-        self.self_trade_prevention: i64 = NONE
         self.spend: i64 = NONE
         """Stands in place of `quantity`, which is NONE then."""
         self.spend_decimals: i64 = 0

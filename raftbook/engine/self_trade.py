@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.journal import Journal
-    from raftbook.engine.order import Order
-    from raftbook.engine.order_book import BookSide, OrderBook, PriceLevel
+    from raftbook.engine.order import Order, PriceLevel
+    from raftbook.engine.order_book import BookSide, OrderBook
     from raftbook.engine.registry import OrderRegistry
 
 _SELF_TRADE: Final = Reason.SELF_TRADE

@@ -3,25 +3,111 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from typing import TYPE_CHECKING
+from collections import OrderedDict
+from operator import attrgetter
+from typing import TYPE_CHECKING, final
 
-from raftbook.engine.api_keys import ApiKeys
-from raftbook.engine.funds import Funds
 from raftbook.engine.journal import Journal
-from raftbook.engine.order import Account, order_of
+from raftbook.engine.listing import Balance, Settlement
+from raftbook.engine.order import Account, OrderRequest, order_of
 from raftbook.engine.order_book import OrderBook
 from raftbook.engine.refused_orders import RefusedOrders
 from raftbook.engine.registry import OrderRegistry
 from raftbook.engine.request import Request
-from raftbook.engine.settlement import Settlement
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
-from raftbook.vocabulary.records import AccountRecord
-from raftbook.vocabulary.snapshot_rows import OrderRow, read_row
+from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
+from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
+from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
 
 if TYPE_CHECKING:
     from raftbook.engine.order import Order
     from raftbook.vocabulary.records import Instrument, NodeRecord
     from raftbook.vocabulary.types import Reason
+
+
+@final
+class ApiKeys:
+    """`records` by key id, as they were created. `most_keys` bounds them; only tests set it.
+
+    `changes` counts the changes since this object was made, so that others notice them. It is not part of the state.
+    """
+
+    __slots__ = ("changes", "key_ids", "most_keys", "records")
+
+    def __init__(self, most_keys: int) -> None:
+        assert most_keys > 0, "a key can be created"
+        self.most_keys = most_keys
+        self.changes = 0
+        self.records: dict[str, KeyRecord] = {}
+        self.key_ids: dict[str, str] = {}
+        """Public key -> key id."""
+
+    def add(self, record: KeyRecord) -> None:
+        """Add a record. It replaces an earlier one of the same key."""
+        self.records[record.key_id] = record
+        self.key_ids[record.public_key] = record.key_id
+        self.changes += 1
+
+    def remove(self, record: KeyRecord) -> None:
+        del self.records[record.key_id]
+        del self.key_ids[record.public_key]
+        self.changes += 1
+
+    def first_revoked(self) -> KeyRecord | None:
+        """Of the revoked keys the one that was revoked first, then the one created first. O(keys)."""
+        revoked = [record for record in self.records.values() if record.revoked_at is not None]
+        return min(revoked, key=attrgetter("revoked_at"), default=None)
+
+    def is_last_admin(self, record: KeyRecord) -> bool:
+        """Whether nobody could create keys any more if this one were revoked. O(keys)."""
+        return record.role is Role.ADMIN and not any(
+            other.role is Role.ADMIN and other.revoked_at is None and other is not record
+            for other in self.records.values()
+        )
+
+
+@final
+class Funds:
+    """`assets`, `came_in` and `credit` are by asset. `credit` is the sum of all its credit limits.
+
+    `transfers` holds, for each account and by reference, what was answered, the oldest first.
+    """
+
+    __slots__ = ("assets", "came_in", "credit", "transfers")
+
+    def __init__(self) -> None:
+        self.assets: dict[str, AssetRecord] = {}
+        self.came_in: dict[str, int] = {}
+        self.credit: dict[str, int] = {}
+        self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
+
+    def add_asset(self, record: AssetRecord) -> None:
+        self.assets[record.asset] = record
+        self.came_in[record.asset] = self.credit[record.asset] = 0
+
+    def has_room_for(self, asset: str, amount: int) -> bool:
+        """Whether all balances and credit limits of the asset still fit 64 bits if so much is added."""
+        return self.came_in[asset] + self.credit[asset] + amount <= MAX_INTEGER
+
+    def balance(self, account: Account, asset: str) -> Balance:
+        """What the account has of this asset. O(1)."""
+        # With the same object as its name everywhere, a balance is found faster.
+        return account.balance(self.assets[asset].asset)
+
+    def remember(self, answered: AnsweredTransfer) -> None:
+        self.transfers.setdefault(answered.account, OrderedDict())[answered.reference] = answered
+
+    def balances(self, registry: OrderRegistry, account: str | None, asset: str | None) -> list[BalanceRecord]:
+        """Those that are not zero, sorted by account and asset."""
+        found: list[BalanceRecord] = []
+        for name in sorted(registry.accounts) if account is None else [account]:
+            known = registry.accounts.get(name)
+            for of_asset, balance in sorted(known.balances.items()) if known is not None else ():
+                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit):
+                    decimals = self.assets[of_asset].decimals
+                    amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
+                    found.append(BalanceRecord(name, of_asset, *[Number(amount, decimals) for amount in amounts]))
+        return found
 
 
 class State:
@@ -81,7 +167,7 @@ class State:
     def closed_order(self, closed: bytes) -> Order:
         """A closed order as it was."""
         row = read_row(OrderRow, self.registry.closed.row(closed))
-        order = order_of(row, Request({}, {}), self.books[row.symbol].listing, Account(row.account))
+        order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account))
         order.closed = closed
         return order
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from raftbook.engine.amounts import Refusal
 from raftbook.engine.auction import uncross
-from raftbook.engine.limits import Refusal, fees_of, instrument_of
-from raftbook.engine.settlement import Fees
+from raftbook.engine.limits import fees_of, instrument_of
+from raftbook.engine.listing import Fees
 from raftbook.engine.triggers import run_elected_stops
 from raftbook.vocabulary.codes import AUCTION, CLOSED, TRADING
 from raftbook.vocabulary.types import POWERS_OF_TEN, Reason

@@ -19,10 +19,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.limits import Refusal, beyond_limits, decimal_text, product_fits
+from raftbook.engine.amounts import Refusal, decimal_text, product_fits
+from raftbook.engine.limits import beyond_limits
 from raftbook.engine.order import Terms
 from raftbook.engine.request import BELOW_ZERO, BEYOND_64_BITS
-from raftbook.engine.settlement import ANY_QUANTITY
+from raftbook.engine.settlement import ANY_QUANTITY, at_market, free_funds, refusal_without_funds
 from raftbook.vocabulary.codes import (
     BUY,
     DAY,
@@ -51,11 +52,11 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.listing import Listing, Settlement
     from raftbook.engine.order import Order
-    from raftbook.engine.order_book import Listing, OrderBook
+    from raftbook.engine.order_book import OrderBook
     from raftbook.engine.registry import OrderRegistry
     from raftbook.engine.request import Request
-    from raftbook.engine.settlement import Settlement
 
 _INVALID: Final = -3
 """Instead of a number of units: the number cannot be given in them."""
@@ -145,7 +146,7 @@ def _set_quantity_for_spend(request: Request, book: OrderBook, terms: Terms) -> 
     if spend == _INVALID:
         return _spend_refusal(request, settlement)
     fees = settlement.fees_of(request.account)
-    quantity, is_short = settlement.at_market(book, request, ANY_QUANTITY, fees, spend)
+    quantity, is_short = at_market(settlement, book, request, ANY_QUANTITY, fees, spend)
     if quantity > MAX_INTEGER:
         return Refusal(Reason.OUT_OF_RANGE, "the quantity would not fit 64 bits; spend less")
     if quantity == 0:
@@ -160,12 +161,12 @@ def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: 
     fees = settlement.fees_of(request.account)
     if side == SELL or terms.price != NONE:
         needed = settlement.needed(side, terms.price, terms.quantity, fees)
-        return settlement.refusal_without_funds(account, side, needed, 0)
+        return refusal_without_funds(settlement, account, side, needed, 0)
     if terms.spend != NONE:
-        return settlement.refusal_without_funds(account, side, terms.spend, 0)
-    free = settlement.free(account, side)
-    _, is_short = settlement.at_market(book, request, terms.quantity, fees, free)
-    return settlement.refusal_without_funds(account, side, NONE, 0) if is_short else None
+        return refusal_without_funds(settlement, account, side, terms.spend, 0)
+    free = free_funds(settlement, account, side)
+    _, is_short = at_market(settlement, book, request, terms.quantity, fees, free)
+    return refusal_without_funds(settlement, account, side, NONE, 0) if is_short else None
 
 
 def _end_of_day(time: i64) -> i64:
@@ -212,7 +213,7 @@ def judge_replace(request: Request, order: Order, book: OrderBook, time: i64) ->
     if refusal is None and settlement is not None:
         fees = settlement.fees_of(order.account.name)
         needed = settlement.needed(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
-        refusal = settlement.refusal_without_funds(order.account, order.side, needed, order.held)
+        refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
     return terms if refusal is None else refusal
 
 

@@ -21,7 +21,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 from starlette.websockets import WebSocket
 
-from raftbook.engine.api_keys import ApiKeys
+from raftbook.engine.state import ApiKeys
 from raftbook.errors import ProblemError
 from raftbook.gateway.body import read_body
 from raftbook.gateway.caller import Caller, JoiningCaller

@@ -15,8 +15,8 @@ from typing import Any, Final, NamedTuple
 
 from raftbook.engine import orders
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.funds import Funds
 from raftbook.engine.request import Request
+from raftbook.engine.state import Funds
 from raftbook.errors import StorageError
 from raftbook.member import member
 from raftbook.member.clocks import Clocks

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.engine import Side, TimeInForce, matching
-from raftbook.engine.order_book import PriceLevel
+from raftbook.engine.order import PriceLevel
 from raftbook.replication.journal import Journal
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.invariants import InvariantError
