@@ -39,6 +39,7 @@ from raftbook.vocabulary.event_bytes import (
     write_text_bytes,
 )
 from raftbook.vocabulary.execution import Execution, Told, Touched
+from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -48,10 +49,11 @@ if TYPE_CHECKING:
     from raftbook.engine.request import Request
     from raftbook.vocabulary.commands import CancelAll
     from raftbook.vocabulary.events import Indication
-    from raftbook.vocabulary.types import Reason
 
 TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
+_ORDER_EVENT: Final = SHORT_ARRAY | 9
+_REASONS: Final = {reason: encode_plain(reason) for reason in (None, *Reason)}
 
 
 def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
@@ -215,16 +217,13 @@ class Journal:
         """`order` is told as it stands now."""
         out = self._out
         self._number(book)
-        out.append(SHORT_ARRAY | 9)
+        out.append(_ORDER_EVENT)
         out.append(kind)
         out.write(book.listing.text)
         write_integer(out, book.sequence)
         out.write(self._place)
         self._write_order(order)
-        if reason is None:
-            out.append(NIL)
-        else:
-            write_text(out, reason)
+        out.write(_REASONS[reason])
         out.append(FALSE)
         write_integer(out, prevented_by_order_id)
 
@@ -244,7 +243,7 @@ class Journal:
     def repeated(self, order: Order) -> None:
         """The answer to a repeated submission. It changes nothing, so it takes no sequence number either."""
         out = self._out
-        out.append(SHORT_ARRAY | 9)
+        out.append(_ORDER_EVENT)
         out.append(ORDER_ACCEPTED)
         out.write(order.listing.text)
         out.append(NIL)
@@ -344,7 +343,7 @@ class Journal:
             write_refused_command(out, request.command_reader())
         else:
             write_malformed(out, request.malformed)
-        write_text(out, reason)
+        out.write(_REASONS[reason])
         if detail is None:
             out.append(NIL)
         else:

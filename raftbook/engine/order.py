@@ -16,6 +16,7 @@ from raftbook.vocabulary.cbor import CborReader
 from raftbook.vocabulary.codes import NONE, OPEN, UNTRIGGERED, or_none
 from raftbook.vocabulary.event_bytes import (
     FALSE,
+    NIL,
     TRUE,
     decode_order,
     write_array_head,
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 
 
 _SCRATCH: Final = BytesWriter()
+_TWO_NILS: Final = bytes((NIL, NIL))
 
 
 @final
@@ -265,8 +267,11 @@ class Order:
         write_integer(out, self.leaves_quantity)
         write_integer(out, self.notional)
         out.append(status)
-        write_integer(out, self.stop_price)
-        write_integer(out, self.display_quantity)
+        if self.stop_price == self.display_quantity == NONE:
+            out.write(_TWO_NILS)
+        else:
+            write_integer(out, self.stop_price)
+            write_integer(out, self.display_quantity)
         write_integer(out, self.leaves_quantity - self.hidden_quantity)
         write_integer(out, self.expire_time)
         out.append(prevention)

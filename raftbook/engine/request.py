@@ -28,6 +28,8 @@ from raftbook.vocabulary.types import (
 )
 
 if TYPE_CHECKING:
+    from re import Pattern
+
     from mypy_extensions import i64
 
     from raftbook.engine.order import Account, Order
@@ -43,19 +45,21 @@ _NUMBER: Final = 0x82
 _NO_QUANTITY: Final = b"\x82\x00\x00"
 _INTEGER_64: Final = 0x1B
 _NO_WORD: Final = "a number that stands for no word"
-_IN_IDENTIFIERS: Final = bytes([IDENTIFIER_PATTERN.fullmatch(chr(byte)) is not None for byte in range(256)])
-_IN_CLIENT_ORDER_IDS: Final = bytes([CLIENT_ORDER_ID_PATTERN.fullmatch(chr(byte)) is not None for byte in range(256)])
+
+
+def _table_of(pattern: Pattern[str]) -> bytes:
+    """For `bytes.translate`: it changes exactly the characters that the pattern does not allow."""
+    return bytes([byte if pattern.fullmatch(chr(byte)) else byte ^ 1 for byte in range(256)])
+
+
+_IN_IDENTIFIERS: Final = _table_of(IDENTIFIER_PATTERN)
+_IN_CLIENT_ORDER_IDS: Final = _table_of(CLIENT_ORDER_ID_PATTERN)
 
 
 def _check_text(raw: bytes, allowed: bytes, longest: i64) -> None:
-    """Raises ValueError if it has other characters. Compiled, this loop takes a tenth of the time of a pattern."""
-    left: i64 = len(raw)
-    if not 0 < left <= longest:
-        raise ValueError("a text that is empty or too long")
-    while left > 0:
-        left -= 1
-        if not allowed[raw[left]]:
-            raise ValueError("a character that is not allowed")
+    """Raises ValueError if it has other characters. A pattern takes several times as long."""
+    if not 0 < len(raw) <= longest or raw.translate(allowed) != raw:
+        raise ValueError("a text that is empty or too long, or has a character that is not allowed")
 
 
 @final
