@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
@@ -34,6 +35,7 @@ TABLE_ENDS: Final = "<!-- end of remedies -->\n"
 
 @app.command()
 def simulate(
+    context: typer.Context,
     seed: int | None = options.number("--seed", "The seed of the life to run, or of the first one with --seeds."),
     seeds: int | None = options.number(
         "--seeds", f"How many lives. Default: 1 with --seed, else {DEFAULT_SEEDS}.", metavar="COUNT"
@@ -56,6 +58,7 @@ def simulate(
     Engine, intake, Raft, log and snapshots are those of production; network, disks, clocks and processes are simulated.
     One seed gives one life of a cluster, the same every time. The exit code is 1 if a promise was broken.
     """
+    from raftbook.engine import is_compiled
     from raftbook.simulation.life import DEFAULT_STEPS
 
     if nodes is not None and nodes > MAX_NODES:
@@ -65,6 +68,8 @@ def simulate(
     steps = steps if steps is not None else DEFAULT_STEPS
     if write is not None and not remedies:
         raise WrongUsageError("--write goes with --remedies")
+    if (remedies or without is not None) and is_compiled():
+        raise typer.Exit(_in_plain_python(context))
     jobs = jobs if jobs is not None else os.cpu_count() or 1
     if remedies:
         raise typer.Exit(_find_faults(jobs, write, output))
@@ -77,6 +82,13 @@ def simulate(
         count = seeds if seeds is not None else default_count
         # A remedy is switched off in this process only, so no others may run.
         raise typer.Exit(_run(first, count, nodes, steps, jobs if without is None else 1, output))
+
+
+def _in_plain_python(context: typer.Context) -> int:
+    """Runs the same command again. A remedy is switched off by replacing a function, which compiled code ignores."""
+    given = {name: value for name, value in context.params.items() if value is not None and value is not False}
+    arguments = [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
+    return subprocess.call([sys.executable, "-P", "-m", "cli.from_sources", "simulate", *arguments])  # noqa: S603 (itself)
 
 
 def _switched_off(name: str | None) -> AbstractContextManager[None]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -48,6 +50,14 @@ def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_af
             assert all(vars(one.owner)[one.attribute] is one.fault for one in switched_off)
         assert [vars(one.owner)[one.attribute] for one in switched_off] == present
     assert any(remedy.besides is not None for remedy in REMEDIES)
+
+
+def test_the_command_switches_a_remedy_of_the_engine_off_in_both_builds():
+    name = "nothing is executed late"
+    command = [sys.executable, "-m", "cli", "simulate", "--seed", str(SEEDS[name]), "--without", name, "-o", "json"]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "broke a promise" in result.stderr
+    assert result.returncode == 1
 
 
 def test_a_search_in_vain_says_so():

@@ -7,24 +7,10 @@ from __future__ import annotations
 
 import runpy
 import sys
-from importlib.machinery import (
-    EXTENSION_SUFFIXES,
-    SOURCE_SUFFIXES,
-    ExtensionFileLoader,
-    FileFinder,
-    SourceFileLoader,
-)
-
-
-def prefer_sources() -> None:
-    """From now on import a module's source where there is one; Python takes the extension module first."""
-    finders = FileFinder.path_hook((SourceFileLoader, SOURCE_SUFFIXES), (ExtensionFileLoader, EXTENSION_SUFFIXES))
-    sys.path_hooks.insert(0, finders)
-    sys.path_importer_cache.clear()
-
+from importlib import import_module
 
 if __name__ == "__main__":
-    prefer_sources()
+    import_module("cli.from_sources")
     from raftbook.engine import is_compiled  # Only now: it is to come from its source.
 
     assert not is_compiled()
