@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
 
 
-_SCRATCH: Final = BytesWriter()
 _TWO_NILS: Final = bytes((NIL, NIL))
 
 
@@ -240,8 +239,7 @@ class Order:
             self.entered = self.terms()
 
     def _constant_fields(self) -> bytes:
-        out = _SCRATCH
-        out.truncate(0)
+        out = BytesWriter()
         words: int = (
             self.side << 24 | self.order_type << 16 | self.time_in_force << 8 | (TRUE if self.post_only else FALSE)
         )

@@ -64,7 +64,7 @@ def _check_text(raw: bytes, allowed: bytes, longest: i64) -> None:
 
 @final
 class _Names:
-    """What a command names before anything else. `symbol` is "" if it names none. Who is not known, is None."""
+    """What a command names before anything else. `symbol` is "" if it names none. An unknown book or account is None."""
 
     __slots__ = ("account", "book", "known_account", "symbol")
 
@@ -312,7 +312,8 @@ class Request(OrderRequest):
 
     def _read_client_order_id(self, begin: i64, end: i64, trusted: bool) -> None:
         raw = self.raw
-        text = raw[begin + 1 : end] if end - begin < 25 else raw[begin + 2 : end]
+        size = end - begin
+        text = raw[begin + (1 if size < 25 else 2 if size < 258 else 3) : end]
         account = self.known_account
         self.client_order_id = text
         self.known_order = None if account is None else account.open_orders.get(text)
@@ -349,15 +350,18 @@ class Request(OrderRequest):
             return NONE
         self.at = at + 1
         if trusted and raw[at + 1] == _INTEGER_64 and raw[at + 2] > 0x7F:
-            self.at = at + 11
+            self.at = at + 10
+            self.head(UNSIGNED)
             self.number_decimals = BEYOND_64_BITS
             return MAX_INTEGER
-        mantissa = self.integer() if trusted else self.head(UNSIGNED)
+        if trusted:
+            mantissa = self.integer()
+            self.number_decimals = self.head(UNSIGNED)
+            return BELOW_ZERO if mantissa < 0 else mantissa
+        mantissa = self.head(UNSIGNED)
         decimals: i64 = raw[self.at]
         self.at += 1
         self.number_decimals = decimals
-        if trusted:
-            return BELOW_ZERO if mantissa < 0 else mantissa
         if mantissa < least or decimals > MAX_DECIMALS:
             raise ValueError("a number that is out of range")
         return mantissa

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import doctest
 import itertools
+import sys
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,8 +14,10 @@ import raftbook.engine
 from raftbook.engine import (
     Entry,
     Exchange,
+    Number,
     OrderStatus,
     RaiseLevel,
+    Reason,
     Run,
     Side,
     Tick,
@@ -33,6 +37,39 @@ from tests.support.compiled import replaces_names
 
 def test_the_example_of_the_package_docstring_holds():
     assert doctest.testmod(raftbook.engine).failed == 0
+
+
+def executions_of(*commands):
+    return exchange_with().apply(2, Entry(0, (Run("other", 1, commands),)))
+
+
+def test_exchanges_in_several_threads_share_nothing():
+    """A node restores a snapshot in a thread while its loop executes orders."""
+
+    def events_of(account):
+        return executions_of(*(limit(account, f"o{number}", Side.BUY, 100, 1) for number in range(3_000)))[
+            0
+        ].told.events
+
+    interval_s = sys.getswitchinterval()
+    sys.setswitchinterval(1e-5)
+    try:
+        with ThreadPoolExecutor() as threads:
+            together = list(threads.map(events_of, "abc"))
+    finally:
+        sys.setswitchinterval(interval_s)
+    assert [hash(events) for events in together] == [hash(events_of(account)) for account in "abc"]
+
+
+def test_a_program_may_give_more_decimals_than_the_log_takes():
+    [execution] = executions_of(limit("alice", "a", Side.BUY, 100, 1)._replace(price=Number(1, 24)))
+    assert execution.events[0].reason is Reason.PRICE_TOO_PRECISE
+
+
+@pytest.mark.parametrize("length", [23, 24, 255, 256])
+def test_a_program_gets_its_client_order_id_back_unchanged(length):
+    [execution] = executions_of(limit("alice", "x" * length, Side.BUY, 100, 1))
+    assert execution.order.client_order_id == "x" * length
 
 
 class TestLog:
