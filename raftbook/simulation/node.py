@@ -28,6 +28,7 @@ from raftbook.simulation.process import (
     check_level,
 )
 from raftbook.state_machine import StateMachine
+from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import NEWEST_LEVEL
@@ -295,7 +296,11 @@ class SimulatedNode:
     def enter(self, commands: Sequence[Command]) -> int:
         """A client's commands; returns the sequence of the first. Raises as `Member.submit` does."""
         encoded = self.member.encoded(commands)
-        return self._taken(self.member.submit_encoded(encoded), [raw for _, raw in encoded])
+        # The log must have what the client sent. The member may only add a `not_after`.
+        sent = [
+            encode_command(one, decode_command(raw).not_after) for one, (_, raw) in zip(commands, encoded, strict=True)
+        ]
+        return self._taken(self.member.submit_encoded(encoded), sent)
 
     def submit(self, raw_commands: Sequence[bytes]) -> tuple[str, int]:
         """Encoded commands straight into the intake; returns the first dot."""

@@ -201,3 +201,13 @@ def test_levels_that_do_not_follow_their_orders_are_seen(cluster, monkeypatch):
     cluster.settle()
     with pytest.raises(AssertionError, match="the sums are those over its orders"):
         cluster.checks.finished()
+
+
+def test_a_member_that_changes_a_command_is_found_out(monkeypatch):
+    def without_own_time(command, not_after=None):
+        return encode_command(command._replace(not_after=None), not_after)
+
+    monkeypatch.setattr("raftbook.member.member.encode_command", without_own_time)
+    cluster = acme_cluster(1)
+    with pytest.raises(InvariantError, match="is not what anybody submitted"):
+        execute(cluster, cluster.wait_for_leader(), Tick(not_after=2**62))
