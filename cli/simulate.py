@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
 import typer
 
@@ -69,7 +68,7 @@ def simulate(
     if write is not None and not remedies:
         raise WrongUsageError("--write goes with --remedies")
     if (remedies or without is not None) and is_compiled():
-        raise typer.Exit(_in_plain_python(context))
+        _become_plain_python(context)
     jobs = jobs if jobs is not None else os.cpu_count() or 1
     if remedies:
         raise typer.Exit(_find_faults(jobs, write, output))
@@ -81,14 +80,16 @@ def simulate(
         default_count = 1 if seed is not None else DEFAULT_SEEDS
         count = seeds if seeds is not None else default_count
         # A remedy is switched off in this process only, so no others may run.
-        raise typer.Exit(_run(first, count, nodes, steps, jobs if without is None else 1, output))
+        raise typer.Exit(_run(first, count, nodes, steps, jobs if without is None else 1, without, output))
 
 
-def _in_plain_python(context: typer.Context) -> int:
+def _become_plain_python(context: typer.Context) -> NoReturn:
     """Runs the same command again. A remedy is switched off by replacing a function, which compiled code ignores."""
     given = {name: value for name, value in context.params.items() if value is not None and value is not False}
     arguments = [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
-    return subprocess.call([sys.executable, "-P", "-m", "cli.from_sources", "simulate", *arguments])  # noqa: S603 (itself)
+    paths = filter(None, (str(Path(__file__).parents[1]), os.environ.get("PYTHONPATH")))
+    command = [sys.executable, "-P", "-m", "cli.from_sources", "simulate", *arguments]
+    os.execve(sys.executable, command, os.environ | {"PYTHONPATH": os.pathsep.join(paths)})  # noqa: S606 (itself)
 
 
 def _switched_off(name: str | None) -> AbstractContextManager[None]:
@@ -103,7 +104,9 @@ def _switched_off(name: str | None) -> AbstractContextManager[None]:
     return remedies.without(remedy)
 
 
-def _run(first: int, count: int, nodes: int | None, steps: int, jobs: int, output: OutputFormat | None) -> int:
+def _run(
+    first: int, count: int, nodes: int | None, steps: int, jobs: int, without: str | None, output: OutputFormat | None
+) -> int:
     from raftbook.simulation.campaign import Violation, run_campaign
 
     done = 0
@@ -115,7 +118,8 @@ def _run(first: int, count: int, nodes: int | None, steps: int, jobs: int, outpu
             advance()
             if isinstance(outcome, Violation):
                 size = "" if nodes is None else f" --nodes {nodes}"
-                again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{size} --story`"
+                remedy = "" if without is None else f' --without "{without}"'
+                again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{size}{remedy} --story`"
                 tell(f"seed {outcome.seed} broke a promise: {outcome.summary}; repeat it with {again}")
             if done % LINE_EVERY_LIVES == 0 and not sys.stderr.isatty():
                 tell(f"{done} of {count} lives")

@@ -57,6 +57,7 @@ def test_the_command_switches_a_remedy_of_the_engine_off_in_both_builds():
     command = [sys.executable, "-m", "cli", "simulate", "--seed", str(SEEDS[name]), "--without", name, "-o", "json"]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "broke a promise" in result.stderr
+    assert f'--without "{name}" --story' in result.stderr
     assert result.returncode == 1
 
 
