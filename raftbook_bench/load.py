@@ -382,12 +382,12 @@ class Generator:
         """In a closed loop only the first requests, since each answer triggers another one."""
         rate, every = self._load.rate, len(self._connections)
         began_at, sent = time.perf_counter(), 0
-        while not self._is_ending:
+        while True:
             due = int((time.perf_counter() - began_at) * rate) if rate else self._load.outstanding
             for number, connection in enumerate(self._connections):
                 numbers = range(sent + (number - sent) % every, due, every)
                 connection.send([began_at + at / rate if rate else began_at for at in numbers])
-            if not rate:
+            if not rate or self._is_ending:
                 return
             sent = due
             await asyncio.sleep(0.001)

@@ -82,7 +82,7 @@ async def test_an_order_that_a_cut_off_follower_could_not_pass_on_in_time_is_ref
             order = new_order("alone", "late", "buy", "90.00", not_after=not_after)
             pending = await clients.post_order(follower, order, wait="pending")
             assert pending.status_code == 202
-            await wait_for(lambda: time.time_ns() > not_after, "the end of the order's time")
+            await wait_for(lambda: _log_time(clients) > not_after, "the end of the order's time")
             cluster.heal()
             report = await clients.collect(_attempt_of(clients, "late"))
             assert (report["status"], report["reason"]) == ("rejected", "submission_expired")
@@ -111,6 +111,12 @@ async def test_an_order_that_was_refused_elsewhere_is_not_accepted_when_its_node
         assert (again["status"], again["reason"]) == ("rejected", "post_only_would_trade")
         logs = await check_against_logs(cluster, clients)
     assert [log.state.exchange.depth("ACME") for log in logs] == [([], [])] * 3
+
+
+def _log_time(clients):
+    """The latest that a report had. It is behind the clock by the time that messages between nodes take."""
+    reports = [attempt.report for record in clients.records for attempt in record.attempts if attempt.report]
+    return max(report.get("timestamp", 0) for report in reports)
 
 
 def _attempt_of(clients, client_order_id):
