@@ -85,6 +85,8 @@ class _Session(MessageSession):
 
     def _take_texts(self, texts: Sequence[bytes]) -> int:
         """Most messages come this way, which is the shorter one."""
+        if self._is_taking:  # An earlier message is still waiting.
+            return 0
         for text in texts:
             self._take_at_once(text)
         return len(texts)
