@@ -34,6 +34,7 @@ KEPT_IN_ALL: Final = 50
 """From feature level 2 on, the exchange remembers CLOSED_ORDERS_KEPT times as many closed orders."""
 
 _ENTERED: Final = OrderRow.__struct_fields__.index("entered")
+_AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 
 
 @final
@@ -107,13 +108,15 @@ class ClosedOrders:
         """Add an order from a snapshot, after all that closed before it. `row` is what `fields` say."""
         if row.entered is not None:
             self.entered_terms[row.order_id] = terms_of(row.entered)
-        closed = encode_plain([*fields[:_ENTERED], *fields[_ENTERED + 1 :]])
+        closed = encode_plain([*fields[:_ENTERED], *fields[_AFTER_FEES:]])
         self._put(row.order_id, row.account, row.client_order_id.encode(), closed)
 
     def row(self, closed: bytes) -> list[PlainValue]:
         """The order in a snapshot. Nothing of it is visible or hidden, so the fields are those that events have."""
         fields: list[PlainValue] = decode_plain(closed)
         entered = self.entered_terms.get(cast("int", fields[0]))
+        if len(fields) > _ENTERED:
+            fields[_ENTERED:_ENTERED] = [None, None]  # Newer fields stand after the fees, which it does not have.
         fields.insert(_ENTERED, None if entered is None else entered.row())
         return fields
 

@@ -521,10 +521,12 @@ class EventText:
         number = self._integer()
         self._not_after = 0
         first: i64 = 0
-        if number == NEW_ORDER and length == _WITH_SPEND:
+        if number == NEW_ORDER and length >= _WITH_SPEND:
             self._fields(out, COMMAND_SHAPES[number], 0, _SPEND_AT)
-            self.at += 3  # `spend` stands in place of the quantity [0, 0].
-            first = _SPEND_AT + 1
+            first = _SPEND_AT
+            if self.raw[self.at : self.at + 3] == b"\x92\x00\x00":
+                self.at += 3  # `spend` stands in place of the quantity [0, 0].
+                first += 1
         self._fields(out, COMMAND_SHAPES[number], first, length - 1)
         reason = self._text()
         detail = ""
@@ -560,7 +562,7 @@ _MOST_KNOWN: Final = 10_000
 _REFUSAL: Final = SHAPES[Rejection]
 _DUPLICATE: Final = b',"duplicate":'
 _SPEND_AT: Final = NewOrder._fields.index("quantity")
-_WITH_SPEND: Final = 1 + len(NewOrder._fields)
+_WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
 """The length of a refused order with `spend`, with its type."""
 _TIMES_PASSED: Final = (Reason.EXPIRED.value.encode(), Reason.SUBMISSION_EXPIRED.value.encode())
 

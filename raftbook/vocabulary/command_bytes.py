@@ -39,7 +39,7 @@ MAX_COMMAND_BYTES: Final = 512
 
 _MAX_COMMAND_DEPTH: Final = 4
 _WITH_SPEND: Final = 15
-"""The number of fields of a new order with `spend`, which is the last."""
+"""The number of fields of a new order with `spend` and no later field."""
 _NO_QUANTITY: Final = [0, 0]
 _FIELDS: Final = [() if kind is Malformed else fields_of(kind) for kind in COMMAND_CLASSES]
 _FORMS: Final = {
@@ -127,8 +127,9 @@ def fault_of_form(kind: type[Command], count: int, feature_level: int) -> Malfor
 
 def first_level(command: Command) -> int:
     """The feature level from which on the log can have this command."""
-    if field_count(command) not in field_counts(type(command), 2):
-        return 3
+    for level in range(NEWEST_LEVEL, 2, -1):
+        if field_count(command) not in field_counts(type(command), level - 1):
+            return level
     name = getattr(command, "client_order_id", None)
     if name is not None and IDENTIFIER_PATTERN.fullmatch(name) is None:
         return 2
@@ -146,7 +147,8 @@ def _read(field: Field, value: object, values: list[object], feature_level: int)
         if (value is None) == (values[2] is None):
             raise _InvalidFieldError("exactly one of order_id and client_order_id must name the order")
         is_optional = is_optional and value is None
-    if name == "quantity" and len(values) == _WITH_SPEND:
+    has_spend = len(values) == _WITH_SPEND or (len(values) > _WITH_SPEND and values[_WITH_SPEND - 1] is not None)
+    if name == "quantity" and has_spend:
         if value != _NO_QUANTITY:
             raise _InvalidFieldError("quantity must be [0, 0] in an order with spend")
         return Number(0, 0)
