@@ -76,7 +76,7 @@ interpreted:
 # data, which is made from the engine's events.
 test-compiled: compiled
 	$(BIN)/python -m pytest --numprocesses 2 tests/engine tests/market_data tests/offline tests/simulation \
-		tests/intake tests/gateway/test_stream_requests.py tests/node/test_client_frames.py tests/node/test_publisher.py \
+		tests/intake tests/gateway tests/feed tests/history tests/node/test_client_frames.py tests/node/test_publisher.py \
 		tests/test_codec.py tests/test_compiled.py tests/test_json_format.py \
 		tests/test_report_text.py tests/test_state_machine.py
 
