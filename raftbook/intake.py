@@ -69,7 +69,7 @@ class Intake:
         self._own: list[_Share] = []
         """The share of each own submission that waits, the oldest first."""
         self._shares: dict[str, _Share] = {}
-        """By account. None is empty."""
+        """By account, for those with waiting submissions."""
         self._peer_items = 0
         self._peer_bytes = 0
         self.taken = 0

@@ -64,7 +64,7 @@ def _check_text(raw: bytes, allowed: bytes, longest: i64) -> None:
 
 @final
 class _Names:
-    """What a command names before anything else. `symbol` is "" if it names none. An unknown book or account is None."""
+    """What a command names before anything else. `symbol` is "" if it names none. What is unknown is None."""
 
     __slots__ = ("account", "book", "known_account", "symbol")
 

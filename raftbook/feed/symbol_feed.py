@@ -228,7 +228,7 @@ class SymbolFeed:
 
     def begin_again(self, base: SymbolBase) -> None:
         """Begin a stretch with this base, the current state of the book. The next batches wait. O(1)."""
-        assert base.sequence == self.sequence, f"a base at {base.sequence} behind event {self.sequence}"
+        assert base.sequence == self.sequence, f"a base at {base.sequence} after event {self.sequence}"
         self._fold = None
         if not self._stretches[-1].holds_anything:
             self._stretches.pop()

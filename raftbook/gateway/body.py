@@ -198,7 +198,8 @@ def _next_value(stream: io.BytesIO) -> object:
     try:
         value: object = decoder.decode()
     except cbor2.CBORDecodeError as error:
-        raise InvalidCommandError(f"this is not valid CBOR: {error}") from error
+        cause = f" ({error.__cause__})" if error.__cause__ else ""
+        raise InvalidCommandError(f"this CBOR cannot be read: {error}{cause}") from error
     return value
 
 

@@ -305,7 +305,7 @@ class Delivery:
         if subscription.position <= head:
             return
         detail = (
-            f"this node has applied the log up to {head}, not yet up to {subscription.position}; subscribe "
+            f"this node has the channel up to sequence {head}, not yet up to {subscription.position}; subscribe "
             "at the node where you saw that position, or subscribe again without from_sequence"
         )
         problem = ProblemError(409, "sequence_ahead", detail)

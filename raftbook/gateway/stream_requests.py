@@ -99,7 +99,7 @@ class CommandRequest:
 
 _FRAME: Final[Any] = msgspec.defstruct(
     "Frame",
-    [("request_id", msgspec.Raw, NO_REQUEST_ID), ("wait", str, None), ("wait_s", float, None)],
+    [("request_id", msgspec.Raw, NO_REQUEST_ID), ("wait", str | None, None), ("wait_s", float | None, None)],
     bases=(Form,),
     kw_only=True,
 )

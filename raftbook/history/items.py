@@ -20,11 +20,10 @@ import msgspec
 from msgspec import Struct
 
 from raftbook.vocabulary.codes import TRANSFERRED
-from raftbook.vocabulary.event_bytes import field_at, integer_at, kind_of
-from raftbook.vocabulary.events import Trade, TransferEvent
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of
+from raftbook.vocabulary.events import TransferEvent
 
 ACCEPTED: Final = 126
-_TRADE_ID: Final = Trade.__struct_fields__.index("trade_id")
 
 
 class Head(Struct, array_like=True, gc=False):
@@ -67,4 +66,4 @@ def place_of(item: bytes) -> Place:
 
 
 def trade_id_of(trade: bytes) -> int:
-    return integer_at(trade, field_at(trade, _TRADE_ID))
+    return decode_trade(trade).trade_id

@@ -80,7 +80,7 @@ def refusing_damage() -> Iterator[None]:
     """Raises DamagedFileError for whatever shows that a file is damaged."""
     try:
         yield
-    except (zlib.error, msgspec.DecodeError, UnicodeDecodeError, IndexError, SequenceGapError) as error:
+    except (zlib.error, msgspec.DecodeError, SequenceGapError) as error:
         raise DamagedFileError(str(error)) from error
     except sqlite3.DatabaseError as error:
         if type(error) is sqlite3.DatabaseError:  # Its subclasses have other causes.
@@ -238,7 +238,10 @@ class Store:
         trades = [*map(decode_trade, of_kind(items, TRADE))]
         trade_id = trades[-1].trade_id if trades else None
         first_order_id = next((head_of(item).number for item in items if kind_of(item) == ACCEPTED), None)
-        names = names_in(items, trades)
+        try:
+            names = names_in(items, trades)
+        except (IndexError, UnicodeDecodeError) as error:  # Unlike blocks, fresh items have no checksum.
+            raise DamagedFileError(f"an item cannot be read: {error}") from error
         connection = self._connection
         if trade_id is None:
             (trade_id,) = connection.execute("SELECT ifnull(max(last_trade_id), 0) FROM blocks").fetchone()

@@ -20,7 +20,7 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN, MOST_ACC
 DEFAULT_ACCOUNT: Final = "default"
 MAX_VALID_FOR_S: Final = 86_400
 """The largest `valid_for_s`: one day."""
-_MOST_KNOWN: Final = 20_000
+_MOST_KNOWN: Final = 10_000
 
 
 def invalid(field: str, problem: str, expectation: str, nearest: Iterable[str] = ()) -> InvalidCommandError:
@@ -84,7 +84,6 @@ class FieldReader:
         return value
 
     def _read_amount(self, text: bytes, lowest: int) -> Number | None:
-        # parse_number caches its argument, so it gets only short texts.
         if len(text) > MAX_NUMBER_CHARACTERS:
             raise self._invalid(f"a value of {len(text)} characters")
         parsed = parse_number(text, lowest)

@@ -25,13 +25,12 @@ def shown(text: str) -> str:
     return repr(text) if len(text) <= 40 else f"{text[:40]!r}… ({len(text)} characters)"
 
 
-@lru_cache(maxsize=65_536)
 def parse_number(text: bytes, lowest: int) -> Number | str:
     """An exact number from the digits of a JSON number or string, or what is wrong with it.
 
     `lowest` is 1, 0, or negative if the number may be.
 
-    Cached, since prices and quantities repeat. So `text` must not be longer than MAX_NUMBER_CHARACTERS.
+    `text` must not be longer than MAX_NUMBER_CHARACTERS.
     """
     match = _NUMBER_PATTERN.fullmatch(text)
     if match is None:

@@ -85,7 +85,7 @@ Words that always stand next to each other have one text. Its number has three b
 class Shape:
     """The fields of a class: their names, as `,"name":` with the opening quote of the value, and their kinds."""
 
-    __slots__ = ("kinds", "names", "place_index", "second", "symbol_index")
+    __slots__ = ("kinds", "names", "place_index", "second")
 
     def __init__(self, names: list[bytes], kinds: bytes, second: Shape | None) -> None:
         self.names = names
@@ -94,7 +94,6 @@ class Shape:
         """The shape of the record in the event, if there is one."""
         self.place_index: i64 = names.index(_LOG_INDEX) if _LOG_INDEX in names else 0
         """The index of the field `log_index`. The timestamp follows it."""
-        self.symbol_index: i64 = kinds.find(SYMBOL)
 
 
 def _kind(name: str, hint: object, integer: int) -> int:

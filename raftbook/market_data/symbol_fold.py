@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import Final
 
 from raftbook.errors import SequenceGapError
 from raftbook.market_data.level3_book import Queue
@@ -27,8 +26,6 @@ from raftbook.vocabulary.types import EventKind, Side, TradingStatus
 
 SymbolEvent = OrderEvent | Trade | Rejection | InstrumentEvent | AuctionEvent | FeesEvent
 """The events that may belong to a symbol."""
-
-_UNCROSSED: Final = EventKind.AUCTION_UNCROSSED
 
 
 def events_by_symbol(events: Iterable[Event]) -> dict[str, list[SymbolEvent]]:
@@ -61,7 +58,6 @@ class SymbolFold:
         self._indication: Indication = market.indication
         # Between two batches, these are empty.
         self._instrument: Instrument | None = None
-        self._uncrossed: AuctionEvent | None = None
         self._trades: list[Trade] = []
 
     def restore(self, orders: Iterable[KnownOrder]) -> None:
@@ -103,13 +99,8 @@ class SymbolFold:
             if event.account is None:
                 instrument = self._instrument or self.market.instrument
                 self._instrument = instrument._replace(maker_fee=event.maker_fee, taker_fee=event.taker_fee)
-        elif isinstance(event, AuctionEvent):
-            if event.kind is _UNCROSSED:
-                self._uncrossed = event
-            else:
-                self._indication = Indication(
-                    event.price, event.quantity, event.imbalance_quantity, event.imbalance_side
-                )
+        elif isinstance(event, AuctionEvent) and event.kind is EventKind.INDICATIVE_CHANGED:
+            self._indication = Indication(event.price, event.quantity, event.imbalance_quantity, event.imbalance_side)
 
     def _fold_instrument_event(self, event: InstrumentEvent) -> None:
         if event.kind is EventKind.INSTRUMENT_ADDED:
@@ -148,9 +139,8 @@ class SymbolFold:
             status=status if has_status else None,
             indication=None if indication == market.indication else indication,
             unpriced=None if unpriced == market.unpriced else unpriced,
-            uncrossed=self._uncrossed,
         )
         market.advance(update)
-        self._instrument = self._uncrossed = None
+        self._instrument = None
         self._trades.clear()
         return update

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from raftbook.vocabulary.events import AuctionEvent, Indication, Trade
+from raftbook.vocabulary.events import Indication, Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side, TradingStatus
 
@@ -92,5 +92,3 @@ class MarketUpdate(NamedTuple):
     status: TradingStatus | None = None
     indication: Indication | None = None
     unpriced: UnpricedInterest | None = None
-    uncrossed: AuctionEvent | None = None
-    """The last auction that ended here."""

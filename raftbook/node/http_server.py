@@ -100,7 +100,7 @@ class BoundedServer:
         self.started = True
 
     async def shutdown(self) -> None:
-        """Stop listening; give each connection a last answer, or close it when it has been quiet for a while."""
+        """Stop listening; give each connection a last answer. One that has been quiet for a while gets a 503."""
         for acceptor in self._acceptors:
             acceptor.close()
         # Those that the system had accepted and the loop had not: their clients may have sent something already.

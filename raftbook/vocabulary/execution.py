@@ -137,10 +137,6 @@ class Execution:
         """A copy with other values in the named fields."""
         return Execution(**{**dict(zip(_FIELDS, self._fields(), strict=True)), **changes})
 
-    def differences(self, other: Execution) -> list[str]:
-        """The names of the fields in which the two differ."""
-        return [name for name, own, its in zip(_FIELDS, self._fields(), other._fields(), strict=True) if own != its]
-
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Execution) and self._fields() == other._fields()
 

@@ -64,10 +64,11 @@ def all_events():
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_a_trade_or_the_result_of_an_auction_never_comes_alone(path: Path):
-    """The feed finds trades only among several events."""
-    alone = [execution.events[0] for execution in run_script(path.read_text())[1] if execution.event_count == 1]
-    assert [event for event in alone if event.kind in (EventKind.TRADE, EventKind.AUCTION_UNCROSSED)] == []
+def test_the_only_event_of_a_command_about_an_order_is_about_this_order(path: Path):
+    """So the gateway need not hide anything in its report."""
+    for execution in run_script(path.read_text())[1]:
+        if execution.event_count == 1 and execution.order is not None:
+            assert execution.events[0].order.order_id == execution.order.order_id
 
 
 def test_the_scripts_reach_every_reason(all_events):

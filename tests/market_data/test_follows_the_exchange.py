@@ -68,7 +68,7 @@ def test_dense_flow_of_every_kind_of_order_goes_wherever_a_fold_could_go_wrong()
     seen = sum(map(dense_life, range(DENSE_LIVES)), start=Counter())
     needed = [
         "begun again",
-        *("orders", "levels", "trades", "top", "instrument", "status", "indication", "unpriced", "uncrossed"),
+        *("orders", "levels", "trades", "top", "instrument", "status", "indication", "unpriced"),
         (EventKind.ORDER_RESTATED, Reason.ICEBERG_REFRESH),
         (EventKind.ORDER_RESTATED, Reason.SELF_TRADE),
         *((EventKind.ORDER_CANCELED, reason) for reason in (Reason.EXPIRED, Reason.SELF_TRADE, Reason.NO_LIQUIDITY)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.engine import EventKind, Side, TradingStatus
+from raftbook.engine import Side, TradingStatus
 from raftbook.market_data.values import (
     NO_UNPRICED_INTEREST,
     LevelChange,
@@ -321,7 +321,6 @@ def test_in_an_uncross_both_orders_trade_what_they_show(session):
     # 3 off the first tip, its last 1, whose successor joins the back, then 2 off the second order.
     assert [trade.quantity for trade in update.trades] == [3, 1, 2]
     assert (bids(session), asks(session)) == ([(2, 12, 3), (1, 12, 4)], [])
-    assert update.uncrossed.kind is EventKind.AUCTION_UNCROSSED
     assert update.status is TradingStatus.TRADING
 
 
