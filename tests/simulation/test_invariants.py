@@ -208,6 +208,5 @@ def test_a_member_that_changes_a_command_is_found_out(monkeypatch):
         return encode_command(command._replace(not_after=None), not_after)
 
     monkeypatch.setattr("raftbook.member.member.encode_command", without_own_time)
-    cluster = acme_cluster(1)
-    with pytest.raises(InvariantError, match="is not what anybody submitted"):
+    with acme_cluster() as cluster, pytest.raises(InvariantError, match="is not what anybody submitted"):
         execute(cluster, cluster.wait_for_leader(), Tick(not_after=2**62))
