@@ -5,7 +5,7 @@ answers questions. The database is derived from the log. It always has what happ
 have come to the same index give the same answers.
 
     items.py      what is kept of an entry
-    candles.py    trades by intervals of time
+    selection.py  finds these items among events
     store.py      the database
     questions.py  what can be asked, and how it is found
     messages.py   what a node and its process say to each other
