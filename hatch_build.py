@@ -37,6 +37,7 @@ COMPILED: Final = (
     "raftbook/json_format/fields.py",
     "raftbook/json_format/form_reader.py",
     "raftbook/json_format/numbers.py",
+    "raftbook/json_format/pieces.py",
     "raftbook/json_format/report_text.py",
     "raftbook/json_format/shapes.py",
     "raftbook/json_format/views.py",
@@ -72,6 +73,14 @@ TYPES: Final = (
 )
 """Options of mypy. `make types` checks all types. mypyc needs only those of the compiled files."""
 
+C_OPTIONS: Final = (
+    "-Wno-error",  # Other compilers have other warnings.
+    "-fvisibility=hidden",  # Calls go straight to the function: within the library,
+    "-fno-plt",  # and out of it.
+    "-fwrapv",  # Python's own options have these two, but $CFLAGS replaces them.
+    "-DNDEBUG",
+)
+
 
 def sources(root: Path) -> list[str]:
     """The files to compile, relative to `root`."""
@@ -106,12 +115,11 @@ def build(root: Path, folder: Path) -> list[Path]:
     os.chdir(root)
     os.environ["CC"] = find_compiler() or "cc"
     with TemporaryDirectory() as temporary:
-        extensions = mypycify(
-            [*TYPES, *sources(root)], debug_level="0", multi_file=True, group_name="raftbook", target_dir=temporary
-        )
+        # Level 3 takes a sixth longer to compile, and the code is no faster.
+        options: dict[str, Any] = {"opt_level": "2", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
+        extensions = mypycify([*TYPES, *sources(root)], target_dir=temporary, **options)
         for extension in extensions:
-            # Other compilers have other warnings. Calls within the library go straight to the function.
-            extension.extra_compile_args += ["-Wno-error", "-fvisibility=hidden"]
+            extension.extra_compile_args += C_OPTIONS
         command = ParallelBuild(Distribution({"name": "raftbook", "ext_modules": extensions}))
         command.build_lib = str(folder)
         command.build_temp = temporary

@@ -25,7 +25,7 @@ from cli.output import OutputFormat, print_json, wants_table
 from cli.submission import new_client_order_id
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.listing import Fees
-from raftbook.engine.order import Order, order_of
+from raftbook.engine.order import Order, OrderRequest, order_of
 from raftbook.engine.triggers import await_trigger
 from raftbook.errors import InvalidCommandError, NotEnabledError
 from raftbook.json_format import (
@@ -265,7 +265,7 @@ def _order(json: Mapping[str, Any], exchange: Exchange) -> Order:
     is_iceberg = row["status"] == OrderStatus.OPEN and row["visible_quantity"] is not None
     row["hidden_quantity"] = row["leaves_quantity"] - row["visible_quantity"] if is_iceberg else 0
     fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
-    return order_of(OrderRow(**fields), exchange.request, listing, exchange.registry.account(row["account"]))
+    return order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
 
 
 def _units(text: str, decimals: int) -> int:

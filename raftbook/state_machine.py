@@ -1,4 +1,4 @@
-"""The state machine: raw entries of the ordered log in, executions out.
+"""The state machine: raw entries of the ordered log in, their results out.
 
 It wraps the exchange with what makes replicas comparable: the codec, the digest chain and the snapshot. The same code
 runs in a node, in the simulator and in the offline tools. Pure: no clock, randomness or I/O.
@@ -30,7 +30,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, EventKind
 
 if TYPE_CHECKING:
     from raftbook.vocabulary.commands import Entry
-    from raftbook.vocabulary.execution import Execution
+    from raftbook.vocabulary.execution import EntryResult
 
 DIGESTS_KEPT: Final = 10_000
 """At least this many chain digests are kept, so that nodes can compare at an index that both have passed."""
@@ -64,23 +64,19 @@ class StateMachine:
         self._digest_indexes: list[int] = [self.index]
         self._digests: list[bytes] = [self.chain_digest]
 
-    def apply(self, index: int, raw_entry: bytes) -> list[Execution]:
+    def apply(self, index: int, raw_entry: bytes) -> EntryResult:
         """Execute the entry at `index`, which is above every earlier one. O(size of the entry and its events).
 
         Raises LevelUnknownError if it raises the feature level beyond what this release knows. All other bytes are
         executed or passed over. An AssertionError is a bug.
         """
         assert index > self.index, f"entry {index} after index {self.index}"
-        executions = self.exchange.execute(index, raw_entry)
-        self._extend_chain(index)
-        return executions
+        return self._extend_chain(self.exchange.execute(index, raw_entry))
 
-    def apply_entry(self, index: int, entry: Entry) -> list[Execution]:
+    def apply_entry(self, index: int, entry: Entry) -> EntryResult:
         """As `apply`, for an entry that is not encoded."""
         assert index > self.index, f"entry {index} after index {self.index}"
-        executions = self.exchange.apply(index, entry)
-        self._extend_chain(index)
-        return executions
+        return self._extend_chain(self.exchange.execute_entry(index, entry))
 
     def advance(self, index: int, voters: tuple[str, ...] | None = None) -> None:
         """Skip the indexes up to `index`, which have no commands. The last may be a list of voters. O(1)."""
@@ -89,15 +85,15 @@ class StateMachine:
         if voters is not None:
             self.voters = voters
 
-    def _extend_chain(self, index: int) -> None:
-        out, told = self._out, self.exchange.told
+    def _extend_chain(self, result: EntryResult) -> EntryResult:
+        out, index = self._out, result.log_index
         out.truncate(0)
         out.write(self.chain_digest)
         write_i64_be(out, index)
-        write_array_head(out, 1 + told.event_count)
+        write_array_head(out, 1 + result.event_count)
         out.append(EVENTS_VERSION)
         digest = blake2b(out.getvalue(), digest_size=_DIGEST_BYTES)
-        digest.update(told.events)
+        digest.update(result.events)
         self.chain_digest = digest.digest()
         self.index = index
         self._digest_indexes.append(index)
@@ -107,6 +103,7 @@ class StateMachine:
             del self._digest_indexes[:-DIGESTS_KEPT]
             del self._digests[:-DIGESTS_KEPT]
             self._first_index = self._digest_indexes[0]
+        return result
 
     def digest_at(self, index: int) -> str | None:
         """The chain digest (hex) after the last entry at or before `index`. O(log entries kept).

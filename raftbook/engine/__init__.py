@@ -31,6 +31,7 @@ Each file imports only files that stand below it:
     refused_orders.py   refused new orders, so that no copy of one is accepted later
     expiry.py           which orders end at which moment of log time
     order_book.py       sides of price levels: O(1) to add, cancel and find the best
+    ranks.py            the order of the levels of a side
     order.py            one order, the queue at its price, and its account
     listing.py          the units, assets and fees of an instrument
     amounts.py          whether an amount fits 64 bits; refusals

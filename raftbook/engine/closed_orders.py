@@ -27,7 +27,7 @@ from raftbook.vocabulary.snapshot_rows import OrderRow
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raftbook.engine.order import Order, Terms
+    from raftbook.engine.order import Account, Order, Terms
     from raftbook.vocabulary.snapshot_rows import PlainValue
 
 KEPT_IN_ALL: Final = 50
@@ -41,7 +41,8 @@ _AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 class ClosedOrders:
     """Closed orders by account and client order id. They are in the registry's `orders`, too.
 
-    `entered_terms` are the first terms of those that a replace has changed, by order id.
+    An Account has its dictionary of `by_account` as `closed_orders`. `entered_terms` are the first terms of those that
+    a replace has changed, by order id.
     """
 
     __slots__ = (
@@ -98,18 +99,20 @@ class ClosedOrders:
         if order.entered is not None:
             self.entered_terms[order.order_id] = order.entered
         order.listing.closed_net_quantity += order.filled_quantity if order.side == BUY else -order.filled_quantity
-        queue = self._put(order.order_id, order.account.name, order.client_order_id, closed)
-        if len(queue) > self.most:
+        account = order.account
+        queue = self._put(order.order_id, account.name, account.closed_orders, order.client_order_id, closed)
+        if len(queue) > self.kept and len(queue) > self.most:
             self._forget(queue.popleft())
             if len(queue) > self.most:  # There may have been more when the accounts began to share a queue.
                 self._forget(queue.popleft())
 
-    def restore(self, row: OrderRow, fields: Sequence[PlainValue]) -> None:
+    def restore(self, row: OrderRow, fields: Sequence[PlainValue], account: Account | None) -> None:
         """Add an order from a snapshot, after all that closed before it. `row` is what `fields` say."""
         if row.entered is not None:
             self.entered_terms[row.order_id] = terms_of(row.entered)
         closed = encode_plain([*fields[:_ENTERED], *fields[_AFTER_FEES:]])
-        self._put(row.order_id, row.account, row.client_order_id.encode(), closed)
+        of_account = self.by_account.get(row.account, {}) if account is None else account.closed_orders
+        self._put(row.order_id, row.account, of_account, row.client_order_id.encode(), closed)
 
     def row(self, closed: bytes) -> list[PlainValue]:
         """The order in a snapshot. Nothing of it is visible or hidden, so the fields are those that events have."""
@@ -120,12 +123,13 @@ class ClosedOrders:
         fields.insert(_ENTERED, None if entered is None else entered.row())
         return fields
 
-    def _put(self, order_id: int, account: str, client_order_id: bytes, closed: bytes) -> deque[bytes]:
+    def _put(
+        self, order_id: int, account: str, of_account: dict[bytes, bytes], client_order_id: bytes, closed: bytes
+    ) -> deque[bytes]:
         """Returns the queue."""
         self._orders[order_id] = closed
-        of_account = self.by_account.get(account)
-        if of_account is None:
-            of_account = self.by_account[account] = {}
+        if not of_account:
+            self.by_account[account] = of_account
         of_account[client_order_id] = closed
         queue = self._queue if self.is_shared else self._queues.get(account)
         if queue is None:

@@ -26,6 +26,7 @@ from raftbook.engine.state import State
 from raftbook.engine.trading_status import add_instrument, set_fees, set_status, uncross_auction
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary import decode_command, encode_command
+from raftbook.vocabulary.cbor import HEAD_SIZES
 from raftbook.vocabulary.codes import (
     CANCEL_ORDER,
     COMMAND_REJECTED,
@@ -60,9 +61,9 @@ from raftbook.vocabulary.commands import (
     Uncross,
     Withdraw,
 )
-from raftbook.vocabulary.entry_bytes import EntryReader
+from raftbook.vocabulary.entry_bytes import RunPlaces, read_entry
 from raftbook.vocabulary.event_bytes import decode_order
-from raftbook.vocabulary.execution import Execution, Told
+from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
     MOST_KEYS,
@@ -143,15 +144,13 @@ class Exchange(State):
     `feature_level` is the level to begin with. The log can raise it.
     """
 
-    __slots__ = ("told",)
+    __slots__ = ()
 
     def __init__(
         self, *, closed_orders_kept: int = CLOSED_ORDERS_KEPT, most_keys: int = MOST_KEYS, feature_level: int = 1
     ) -> None:
         assert 1 <= feature_level <= NEWEST_LEVEL, f"this release knows the feature levels 1 to {NEWEST_LEVEL}"
         super().__init__(closed_orders_kept, most_keys, feature_level)
-        self.told = Told()
-        """What the last entry led to."""
 
     # What changes the state.
 
@@ -163,50 +162,39 @@ class Exchange(State):
         (the first is number 1). One that was executed before is passed over, and so is one that leaves a gap, since
         the log will bring it again after the missing one.
         """
-        executions: list[Execution] = []
-        self._begin(log_index, entry.timestamp, executions)
-        for run in entry.runs:
-            next_sequence = self.watermarks.get(run.origin, 0) + 1
-            first_new = next_sequence - run.first_sequence
-            if not 0 <= first_new < len(run.commands):
-                continue
-            for command in run.commands[first_new:]:
-                order = self._execute_object(command)
-                executions.append(self.journal.take(run.origin, next_sequence, order))
-                next_sequence += 1
-            self.watermarks[run.origin] = next_sequence - 1
-        self._conclude(executions)
-        return executions
+        return list(self.execute_entry(log_index, entry))
 
-    def execute(self, log_index: int, raw_entry: bytes) -> list[Execution]:
-        """As `apply`, for an entry as it stands in the log. One that is not valid executes nothing and has no time.
+    def execute_entry(self, log_index: int, entry: Entry) -> EntryResult:
+        """As `apply`, but executions are made only for whoever asks the result for them."""
+        self._begin(log_index, entry.timestamp)
+        for run in entry.runs:
+            executed = self.watermarks.get(run.origin, 0)
+            first_new = executed + 1 - run.first_sequence
+            if 0 <= first_new < len(run.commands):
+                for command in run.commands[first_new:]:
+                    self.journal.end_command(self._execute_object(command))
+                self._end_run(run.origin, executed, len(run.commands) - first_new)
+        return self._conclude()
+
+    def execute(self, log_index: int, raw_entry: bytes) -> EntryResult:
+        """As `execute_entry`, for an entry as it stands in the log. One that is not valid executes nothing.
 
         Raises LevelUnknownError at a command that raises the feature level beyond what this release knows. The exchange
         can then execute nothing more: a newer release has to repeat this entry from the state before it.
         """
-        executions: list[Execution] = []
-        entry = EntryReader(raw_entry)
-        if not entry.is_valid():
-            self.told = Told()
-            return executions
-        self._begin(log_index, entry.timestamp, executions)
-        watermarks, journal = self.watermarks, self.journal
-        while entry.next_run():
-            origin = entry.origin
-            next_sequence: i64 = watermarks.get(origin, 0) + 1
-            if not entry.first_sequence <= next_sequence < entry.first_sequence + entry.command_count:
-                entry.skip_commands(entry.command_count)
-                continue
-            entry.skip_commands(next_sequence - entry.first_sequence)
-            while entry.next_command():
-                order = self._execute_bytes(raw_entry, entry.begin, entry.end)
-                executions.append(journal.take(origin, next_sequence, order))
-                next_sequence += 1
-            watermarks[origin] = next_sequence - 1
-        self._conclude(executions)
-        return executions
+        entry = read_entry(raw_entry)
+        if entry is None:
+            return EntryResult(log_index, self.time)
+        self._begin(log_index, entry.timestamp)
+        for run in entry.runs:
+            executed: i64 = self.watermarks.get(run.origin, 0)
+            first_new = executed + 1 - run.first_sequence
+            if 0 <= first_new < len(run.ends):
+                self._execute_commands(raw_entry, run, first_new)
+                self._end_run(run.origin, executed, len(run.ends) - first_new)
+        return self._conclude()
 
-    def _begin(self, log_index: i64, timestamp: i64, executions: list[Execution]) -> None:
+    def _begin(self, log_index: i64, timestamp: i64) -> None:
         """End the orders whose time has come. O(log live orders) for each."""
         journal = self.journal
         journal.begin(log_index, timestamp)
@@ -218,18 +206,26 @@ class Exchange(State):
         for order in self.registry.expiries.due(journal.time):
             end_order(self, order, self.books[order.symbol], EXPIRED, Reason.EXPIRED)
         cancel_due_accounts(self)
-        executions.append(journal.take(NO_ORIGIN, 0, None))
+        self._end_without_command()
 
-    def _conclude(self, executions: list[Execution]) -> None:
+    def _end_run(self, origin: str, executed_before: i64, count: i64) -> None:
+        self.journal.end_run(origin, executed_before + 1, count)
+        self.watermarks[origin] = executed_before + count
+
+    def _end_without_command(self) -> None:
+        self.journal.end_command(None)
+        self.journal.end_run(NO_ORIGIN, 0, 1)
+
+    def _conclude(self) -> EntryResult:
         if self.journal.auctions:
-            self._indicate(executions)
-        self.told = self.journal.end()
+            self._indicate()
         registry = self.registry
         if len(registry.accounts) > registry.most_accounts:
             registry.drop_idle_accounts()
             self.request.forget_accounts()
+        return self.journal.end()
 
-    def _indicate(self, executions: list[Execution]) -> None:
+    def _indicate(self) -> None:
         """Tell what changed in the auctions. O(instruments), and O(levels that would trade) for each that changed."""
         journal = self.journal
         before = journal.event_count
@@ -241,19 +237,24 @@ class Exchange(State):
                     journal.auction_event(INDICATIVE_CHANGED, book, latest)
                 book.indicated_sequence = book.sequence
         if journal.event_count != before:
-            executions.append(journal.take(NO_ORIGIN, 0, None))
+            self._end_without_command()
 
-    def _execute_bytes(self, raw: bytes, begin: i64, end: i64) -> Order | bytes | None:
-        """Carry out one command of the log; the answer is the order that it names."""
-        request = self.request
-        try:
-            number = request.read(raw, begin, end, trusted=False)
-        except (ValueError, IndexError):
-            command = decode_command(raw[begin:end], self.feature_level)
-            assert isinstance(command, Malformed), f"a valid command was refused: {command}"
-            self._execute_malformed(command)
-            return None
-        return self._execute(number)
+    def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> None:
+        """Carry out the commands of a run, from number `first` on."""
+        request, journal = self.request, self.journal
+        at: i64 = run.ends[first - 1] if first else run.begin
+        for end in run.ends[first:]:
+            begin = at + HEAD_SIZES[raw[at]]
+            at = end
+            try:
+                number = request.read(raw, begin, at, None)
+            except (ValueError, IndexError):
+                command = decode_command(raw[begin:at], self.feature_level)
+                assert isinstance(command, Malformed), f"a valid command was refused: {command}"
+                self._execute_malformed(command)
+                journal.end_command(None)
+            else:
+                journal.end_command(self._execute(number))
 
     def _execute_object(self, command: Command) -> Order | bytes | None:
         command = fault_of_form(type(command), field_count(command), self.feature_level) or command
@@ -261,9 +262,7 @@ class Exchange(State):
             self._execute_malformed(command)
             return None
         raw = encode_command(command)
-        number = self.request.read(raw, 0, len(raw), trusted=True)
-        self.request.original = command
-        return self._execute(number)
+        return self._execute(self.request.read(raw, 0, len(raw), command))
 
     def _execute(self, number: i64) -> Order | bytes | None:
         request = self.request
@@ -287,7 +286,7 @@ class Exchange(State):
         return None
 
     def _execute_malformed(self, command: Malformed) -> None:
-        self.request.malformed = command
+        self.request.original = command
         self.journal.refused(COMMAND_REJECTED, self.request, Reason.MALFORMED, command.detail, None, None)
 
     # What reads it.

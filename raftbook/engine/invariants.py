@@ -236,7 +236,11 @@ def _check_registry(registry: OrderRegistry) -> None:
         let_others_run()
         _require(name == account.name, "an account is found under its own name")
         _require(
-            account.open_orders.keys().isdisjoint(registry.closed.by_account.get(name, ())),
+            registry.closed.by_account.get(name) is (account.closed_orders or None),
+            f"account {name}: it knows its closed orders",
+        )
+        _require(
+            account.open_orders.keys().isdisjoint(account.closed_orders),
             f"account {name}: a client order id is unique among open and remembered orders",
         )
         previous_id = 0
@@ -410,7 +414,7 @@ def _check_ladder(book: OrderBook, ladder: Ladder, name: str, registry: OrderReg
         _require(previous_rank is None or previous_rank < level.rank, f"{name}: levels are sorted by rank")
         previous_rank = level.rank
         _require(level.rank == level.price * ladder.sign, f"{name} {level.price}: the rank is the signed price")
-        _require(ladder.level_at(level.price) is level, f"{name} {level.price}: a level is found under its price")
+        _require(ladder.levels.get(level.rank) is level, f"{name} {level.price}: a level is found under its price")
         _require(level.head is not None, f"{name} {level.price}: no empty level remains")
         _require(
             type(ladder) is Ladder or level.quantity + level.hidden_quantity <= MAX_INTEGER,

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from librt.strings import BytesWriter
+from librt.strings import BytesWriter, write_i64_le
 
 from raftbook.engine.order import Order
 from raftbook.vocabulary.codes import (
@@ -24,21 +24,21 @@ from raftbook.vocabulary.codes import (
     TICKED,
     TRADE,
 )
+from raftbook.vocabulary.commands import Malformed
 from raftbook.vocabulary.event_bytes import (
     FALSE,
     NIL,
     SHORT_ARRAY,
     TRUE,
+    array_head,
     encode_plain,
     without_unset,
-    write_array_head,
     write_integer,
     write_malformed,
     write_refused_command,
     write_text,
-    write_text_bytes,
 )
-from raftbook.vocabulary.execution import Execution, Told, Touched
+from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun, Touched
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -53,7 +53,11 @@ if TYPE_CHECKING:
 TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
 _ORDER_EVENT: Final = SHORT_ARRAY | 9
-_REASONS: Final = {reason: encode_plain(reason) for reason in (None, *Reason)}
+_TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
+_HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
+_REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
+_NO_REASON: Final = bytes((NIL, FALSE, NIL))
+"""The end of most events about an order."""
 
 
 def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
@@ -64,6 +68,22 @@ def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
     else:
         write_integer(out, fee)
     write_integer(out, decimals)
+
+
+def _write_order(out: BytesWriter, order: Order | bytes) -> None:
+    if isinstance(order, Order):
+        order.write(out)
+    else:
+        out.write(order)
+
+
+def _taken(out: BytesWriter) -> bytes:
+    """What was written. `out` is empty afterwards."""
+    if len(out) == 0:
+        return b""
+    written = out.getvalue()
+    out.truncate(0)
+    return written
 
 
 @final
@@ -86,22 +106,19 @@ class Journal:
     """
 
     __slots__ = (
-        "_count",
+        "_executed",
         "_filled",
-        "_first",
-        "_order_end",
-        "_order_first",
+        "_marks",
+        "_order_at",
         "_order_told",
-        "_order_told_at",
         "_orders",
         "_out",
         "_place",
-        "_told",
+        "_result",
         "_touched",
         "_trades",
         "auctions",
         "event_count",
-        "is_refused",
         "last_trade_id",
         "log_index",
         "time",
@@ -114,22 +131,19 @@ class Journal:
         self.auctions: dict[str, OrderBook] = {}
         self.event_count: i64 = 0
         """The events of the entry at work so far."""
-        self.is_refused = False
-        """Whether the command at work was refused."""
         self._out = BytesWriter()
         self._orders = BytesWriter()
         self._filled = BytesWriter()
-        self._told = Told()
+        self._marks = BytesWriter()
+        self._result = EntryResult(0, 0)
+        self._executed: i64 = 0
+        """The executions in the runs of `_result`."""
         self._place = b""
         self._trades: list[TradePlace] = []
         self._touched: list[OrderBook] = []
-        # What belongs to the command at work: its first event, and the order that was told last.
-        self._first: i64 = 0
-        self._count: i64 = 0
         self._order_told: Order | bytes | None = None
-        self._order_told_at: i64 = 0
-        self._order_first: i64 = 0
-        self._order_end: i64 = 0
+        """The order at `_order_at` among the events of the command at work, if it has not changed since."""
+        self._order_at: i64 = 0
 
     # An entry, and the commands in it.
 
@@ -141,73 +155,60 @@ class Journal:
         out = self._out
         write_integer(out, log_index)
         write_integer(out, self.time)
-        self._place = out.getvalue()
-        out.truncate(0)
-        self._told = Told()
+        self._place = _taken(out)
+        self._result = EntryResult(log_index, self.time)
 
-    def take(self, origin: str, sequence: i64, order: Order | bytes | None) -> Execution:
-        """The result of a command: all events since the last call. `order` is the order that the command names.
+    def end_command(self, order: Order | bytes | None) -> None:
+        """All events since the last call are one execution. `order` is the order that its command names.
 
         Here and below, a closed order is given by its bytes.
         """
-        execution = Execution(origin, sequence, self.log_index, self.time, not self.is_refused, None, None)
-        execution.told = self._told
-        execution.first = self._first
-        execution.end = self._first = len(self._out)
-        execution.event_count = self.event_count - self._count
-        if order is not None:
-            if (
-                order is not self._order_told
-                or self._order_told_at != self.event_count
-                or (isinstance(order, Order) and order.display_quantity != NONE)
-            ):
-                # It has traded since it was told, or the book shows less of it.
-                execution.is_order_apart = True
-                self._order_first = len(self._orders)
-                if isinstance(order, Order):
-                    order.write(self._orders)
-                else:
-                    self._orders.write(order)
-                self._order_end = len(self._orders)
-            execution.order_first = self._order_first
-            execution.order_end = self._order_end
-        self._count = self.event_count
+        marks = self._marks
+        write_i64_le(marks, len(self._out))
+        write_i64_le(marks, self.event_count)
+        if order is None:
+            write_i64_le(marks, NONE)
+        elif order is self._order_told:
+            write_i64_le(marks, self._order_at)
+        else:
+            write_i64_le(marks, APART - len(self._orders))
+            _write_order(self._orders, order)
         self._order_told = None
-        self.is_refused = False
-        return execution
 
-    def end(self) -> Told:
-        """End the entry, and return its events."""
-        out, told = self._out, self._told
-        told.events = out.getvalue()
-        told.event_count = self.event_count
-        if len(self._orders) > 0:
-            told.orders = self._orders.getvalue()
-            self._orders.truncate(0)
-        if told.filled_count > 0:
-            told.filled = self._filled.getvalue()
-            self._filled.truncate(0)
-        out.truncate(0)
+    def end_run(self, origin: str, first_sequence: i64, count: i64) -> None:
+        """The last `count` executions are of this origin."""
+        self._result.runs.append(ExecutedRun(origin, first_sequence, count, self._executed))
+        self._executed += count
+
+    def end(self) -> EntryResult:
+        """End the entry."""
+        result = self._result
+        result.events = _taken(self._out)
+        result.event_count = self.event_count
+        result.marks = _taken(self._marks)
+        result.orders = _taken(self._orders)
+        result.filled = _taken(self._filled)
         for book in self._touched:
-            told.touched.append(Touched(book.symbol, book.told_before + 1, book.sequence))
+            result.touched.append(Touched(book.symbol, book.told_before + 1, book.sequence))
         self._touched.clear()
         if self._trades:
             for trade in self._trades:
                 trades = trade.book.trades
-                trades.append(told.events[trade.first : trade.end])
+                trades.append(result.events[trade.first : trade.end])
                 if len(trades) >= 2 * TRADES_KEPT:
                     del trades[:-TRADES_KEPT]
             self._trades.clear()
-        self._first = self._count = self.event_count = 0
-        return told
+        self._executed = self.event_count = 0
+        return result
 
-    def _number(self, book: OrderBook) -> None:
-        """The next event of this book gets the next number of its sequence."""
+    def _number(self, book: OrderBook) -> i64:
+        """The next number of the book's sequence."""
         if book.touched_at != self.log_index:
             book.touched_at = self.log_index
             book.told_before = book.sequence
             self._touched.append(book)
         book.sequence += 1
+        return book.sequence
 
     # Events about orders.
 
@@ -216,39 +217,39 @@ class Journal:
     ) -> None:
         """`order` is told as it stands now."""
         out = self._out
-        self._number(book)
+        self.event_count += 1
         out.append(_ORDER_EVENT)
         out.append(kind)
         out.write(book.listing.text)
-        write_integer(out, book.sequence)
+        write_integer(out, self._number(book))
         out.write(self._place)
-        self._write_order(order)
-        out.write(_REASONS[reason])
-        out.append(FALSE)
-        write_integer(out, prevented_by_order_id)
-
-    def _write_order(self, order: Order | bytes) -> None:
-        """The last of an event's fields that may be long; counts the event."""
-        out = self._out
-        self.event_count += 1
-        self._order_told = order
-        self._order_told_at = self.event_count
-        self._order_first = len(out)
-        if isinstance(order, Order):
-            order.write(out)
+        # An iceberg shows less once it is in the book, and no event tells that.
+        self._order_told = order if order.display_quantity == NONE else None
+        self._order_at = len(out)
+        order.write(out)
+        if reason is None:
+            out.write(_NO_REASON)
         else:
-            out.write(order)
-        self._order_end = len(out)
+            out.write(_REASONS[reason])
+            out.append(FALSE)
+            write_integer(out, prevented_by_order_id)
+
+    def _tell_unchanged(self, order: Order | bytes) -> None:
+        """The order that a command names, and leaves as it is."""
+        self._order_told = order
+        self._order_at = len(self._out)
+        _write_order(self._out, order)
 
     def repeated(self, order: Order) -> None:
         """The answer to a repeated submission. It changes nothing, so it takes no sequence number either."""
         out = self._out
+        self.event_count += 1
         out.append(_ORDER_EVENT)
         out.append(ORDER_ACCEPTED)
         out.write(order.listing.text)
         out.append(NIL)
         out.write(self._place)
-        self._write_order(order)
+        self._tell_unchanged(order)
         out.append(NIL)
         out.append(TRUE)
         out.append(NIL)
@@ -256,25 +257,21 @@ class Journal:
     def traded(self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool) -> None:
         out = self._out
         first: i64 = len(out)
-        self._number(book)
         self.last_trade_id += 1
         self.event_count += 1
+        self._order_told = None
         settlement = book.listing.settlement
-        write_array_head(out, 16 if settlement is None else 18)
-        out.append(TRADE)
+        side: int = taker.side
+        out.write(_TRADE_HEAD if settlement is None else _HEAD_WITH_FEES)
         out.write(book.listing.text)
-        write_integer(out, book.sequence)
+        write_integer(out, self._number(book))
         out.write(self._place)
         write_integer(out, self.last_trade_id)
         write_integer(out, price)
         write_integer(out, quantity)
-        write_integer(out, maker.order_id)
-        write_text_bytes(out, maker.client_order_id)
-        out.write(maker.account.text)
-        write_integer(out, taker.order_id)
-        write_text_bytes(out, taker.client_order_id)
-        out.write(taker.account.text)
-        write_integer(out, taker.side)
+        out.write(maker.names)
+        out.write(taker.names)
+        out.append(side)
         out.append(TRUE if in_auction else FALSE)
         if settlement is not None:
             _write_fee(out, settlement.maker_fee, settlement.quote_decimals)
@@ -284,7 +281,7 @@ class Journal:
     def filled(self, order: Order) -> None:
         """An order ended with the last trade. This is no event, since the trades tell it."""
         out = self._filled
-        self._told.filled_count += 1
+        self._result.filled_count += 1
         out.append(SHORT_ARRAY | 6)
         out.append(ORDER_FILLED)
         out.write(order.listing.text)
@@ -308,8 +305,7 @@ class Journal:
         if book is not None:
             if book.indicated_sequence == book.sequence:
                 book.indicated_sequence += 1  # A refusal changes nothing, so what was told of an auction stays true.
-            self._number(book)
-            sequence = book.sequence
+            sequence = self._number(book)
         self._refusal(kind, request, reason, detail, book, sequence, order, FALSE)
 
     def refused_again(
@@ -330,7 +326,7 @@ class Journal:
         duplicate: int,
     ) -> None:
         out = self._out
-        self.is_refused = True
+        self.event_count += 1
         out.append(SHORT_ARRAY | 10)
         out.append(kind)
         if book is None:
@@ -339,20 +335,19 @@ class Journal:
             out.write(book.listing.text)
         write_integer(out, sequence)
         out.write(self._place)
-        if request.malformed is None:
-            write_refused_command(out, request.command_reader())
+        if isinstance(request.original, Malformed):
+            write_malformed(out, request.original)
         else:
-            write_malformed(out, request.malformed)
+            write_refused_command(out, request.raw, request.begin)
         out.write(_REASONS[reason])
         if detail is None:
             out.append(NIL)
         else:
             write_text(out, detail)
         if order is None:
-            self.event_count += 1
             out.append(NIL)
         else:
-            self._write_order(order)
+            self._tell_unchanged(order)
         out.append(duplicate)
 
     # Everything else.
@@ -384,8 +379,7 @@ class Journal:
         self._book_event(FEES_CHANGED, book, fees.maker, fees.taker, account)
 
     def _book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
-        self._number(book)
-        self._write((kind, book.symbol, book.sequence, self.log_index, self.time, *fields))
+        self._write((kind, book.symbol, self._number(book), self.log_index, self.time, *fields))
 
     def ticked(self) -> None:
         self.changed(TICKED)

@@ -136,6 +136,7 @@ class Listing:
         "lot_size",
         "price_decimals",
         "quantity_decimals",
+        "scratch",
         "self_trade_prevention",
         "settlement",
         "symbol",
@@ -158,6 +159,8 @@ class Listing:
         self.closed_net_quantity: i64 = 0
         self.text = out.getvalue()
         """The symbol as events have it."""
+        self.scratch = out
+        """Its orders write their texts here."""
 
 
 def _power_of_ten(exponent: int) -> int:

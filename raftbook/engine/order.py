@@ -12,14 +12,13 @@ from librt.strings import BytesWriter, write_i32_be
 
 from raftbook.engine.amounts import product_fits
 from raftbook.engine.listing import Balance, Fees
-from raftbook.vocabulary.cbor import CborReader
 from raftbook.vocabulary.codes import NONE, OPEN, UNTRIGGERED, or_none
 from raftbook.vocabulary.event_bytes import (
     FALSE,
     NIL,
     TRUE,
+    array_head,
     decode_order,
-    write_array_head,
     write_integer,
     write_text_bytes,
 )
@@ -33,6 +32,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
 
 
+_HEAD: Final = array_head(19)
 _TWO_NILS: Final = bytes((NIL, NIL))
 
 
@@ -74,7 +74,7 @@ class Terms:
         )
 
 
-class OrderRequest(CborReader):
+class OrderRequest:
     """What a new order says besides its account and its terms. request.py reads it from the log."""
 
     __slots__ = (
@@ -88,7 +88,6 @@ class OrderRequest(CborReader):
     )
 
     def __init__(self) -> None:
-        super().__init__(b"", 0)
         self.symbol = ""
         self.client_order_id = b""
         self.side: i64 = NONE
@@ -105,8 +104,8 @@ class Order:
     `client_order_id` is in UTF-8. `notional` is the sum of price times quantity over the order's trades.
     `hidden_quantity` is the part of the leaves that an iceberg in the book does not show. `arrival` counts the stops of
     a book in the order in which they came. `entered` holds the terms of the first submission once they have changed.
-    `text` has the fields that never change, as events have them. `closed` is what `write` writes, once the order has
-    ended.
+    `text` has the fields up to `quantity`, as events have them; call `restate` when one of them has changed. `closed`
+    is what `write` writes, once the order has ended.
 
     If money backs the order, it has the `fees` that its account had when it was accepted or last replaced. `held` is
     what it holds while it waits (settlement.py).
@@ -127,6 +126,7 @@ class Order:
         "leaves_quantity",
         "level",
         "listing",
+        "names_end",
         "next",
         "notional",
         "order_id",
@@ -160,7 +160,8 @@ class Order:
         self.expire_time = terms.expire_time
         prevention = request.self_trade_prevention
         self.self_trade_prevention = listing.self_trade_prevention if prevention == NONE else prevention
-        self.text = self._constant_fields()
+        self.text = b""
+        self.names_end: i64 = 0
         self.entered: Terms | None = None
         self.closed: bytes | None = None
         self.fees = None if listing.settlement is None else listing.settlement.fees_of(account.name)
@@ -176,6 +177,7 @@ class Order:
         self.previous: Order | None = None
         self.next: Order | None = None
         # Compiled, attributes that are set after the first call of a method would be checked at each use.
+        self.restate()
         if terms.spend != NONE:
             self.entered = self.terms()
             self.entered.spend = terms.spend
@@ -238,18 +240,28 @@ class Order:
         if self.entered is None:
             self.entered = self.terms()
 
-    def _constant_fields(self) -> bytes:
-        out = BytesWriter()
+    def restate(self) -> None:
+        """Write `text`."""
+        out = self.listing.scratch
         words: int = (
             self.side << 24 | self.order_type << 16 | self.time_in_force << 8 | (TRUE if self.post_only else FALSE)
         )
-        write_array_head(out, 19)
+        out.truncate(0)
+        out.write(_HEAD)
         write_integer(out, self.order_id)
         write_text_bytes(out, self.client_order_id)
         out.write(self.account.text)
+        self.names_end = len(out)
         out.write(self.listing.text)
         write_i32_be(out, words)
-        return out.getvalue()
+        write_integer(out, self.price)
+        write_integer(out, self.quantity)
+        self.text = out.getvalue()
+
+    @property
+    def names(self) -> bytes:
+        """Order id, client order id and account, as a trade has them."""
+        return self.text[len(_HEAD) : self.names_end]
 
     def write(self, out: BytesWriter) -> None:
         """The fields of an OrderState, in its order."""
@@ -259,19 +271,24 @@ class Order:
         status: int = self.status
         prevention: int = self.self_trade_prevention
         out.write(self.text)
-        write_integer(out, self.price)
-        write_integer(out, self.quantity)
-        write_integer(out, self.filled_quantity)
-        write_integer(out, self.leaves_quantity)
-        write_integer(out, self.notional)
+        if self.filled_quantity == 0:
+            out.append(0)
+            write_integer(out, self.leaves_quantity)
+            out.append(0)
+        else:
+            write_integer(out, self.filled_quantity)
+            write_integer(out, self.leaves_quantity)
+            write_integer(out, self.notional)
         out.append(status)
-        if self.stop_price == self.display_quantity == NONE:
+        if self.stop_price == self.display_quantity == self.expire_time == NONE:
             out.write(_TWO_NILS)
+            write_integer(out, self.leaves_quantity)
+            out.append(NIL)
         else:
             write_integer(out, self.stop_price)
             write_integer(out, self.display_quantity)
-        write_integer(out, self.leaves_quantity - self.hidden_quantity)
-        write_integer(out, self.expire_time)
+            write_integer(out, self.leaves_quantity - self.hidden_quantity)
+            write_integer(out, self.expire_time)
         out.append(prevention)
 
     def row(self) -> list[PlainValue]:
@@ -414,10 +431,12 @@ class Account:
     `open_counts` counts them for the symbols that limit them. `balances` has what the account owns and holds, by asset.
     """
 
-    __slots__ = ("balances", "name", "open_counts", "open_orders", "text")
+    __slots__ = ("balances", "closed_orders", "name", "open_counts", "open_orders", "text")
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, closed_orders: dict[bytes, bytes]) -> None:
         self.name = name
+        self.closed_orders = closed_orders
+        """Those that are remembered, by client order id (closed_orders.py)."""
         self.open_orders: dict[bytes, Order] = {}
         self.open_counts: dict[str, int] = {}
         self.balances: dict[str, Balance] = {}

@@ -14,17 +14,16 @@ at most r. Matching needs no code for buys and other code for sells.
 |-------------------------------------|--------------------------------------------------------|
 | best level, its first order         | O(1)                                                   |
 | add to, remove from a present level | O(1): a level is a doubly linked list through its orders |
-| first order at a price, last to go  | O(log levels), amortized (sortedcontainers)            |
+| first order at a price, last to go  | O(log levels), amortized (ranks.py)                    |
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, final
-
-from sortedcontainers import SortedList
+from typing import TYPE_CHECKING, final
 
 from raftbook.engine.listing import Listing
 from raftbook.engine.order import PriceLevel
+from raftbook.engine.ranks import Ranks
 from raftbook.vocabulary.codes import BUY, NONE, SELL, TRADING, UNTRIGGERED, or_none
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
@@ -38,40 +37,34 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.records import Instrument
 
 
-class SortedRanks(Protocol):
-    """What a ladder uses of sortedcontainers.SortedList, which ships no type information."""
-
-    def __getitem__(self, index: int, /) -> int: ...
-    def __iter__(self) -> Iterator[int]: ...
-    def add(self, rank: int, /) -> None: ...
-    def pop(self, index: int, /) -> int: ...
-    def remove(self, rank: int, /) -> None: ...
-
-
 class Ladder:
     """Price levels by rank = price * `sign`, and their `ranks` sorted. `best` is the first level, None without any.
 
     A level is looked up several times as often as one comes or goes, so the levels stand in a plain dict.
     """
 
-    __slots__ = ("best", "levels", "ranks", "sign")
+    __slots__ = ("_found", "best", "levels", "ranks", "sign")
 
     def __init__(self, sign: i64) -> None:
         self.sign = sign
         self.levels: dict[int, PriceLevel] = {}
-        self.ranks: SortedRanks = SortedList()
+        self.ranks = Ranks()
         self.best: PriceLevel | None = None
+        self._found: PriceLevel | None = None
+        """By the last `level_at`: a new order is checked against its level, and then joins it."""
 
     def level_at(self, price: i64) -> PriceLevel | None:
         """O(1)."""
-        return self.levels.get(price * self.sign)
+        level = self._found
+        if level is None or level.price != price or level.head is None:
+            level = self._found = self.levels.get(price * self.sign)
+        return level
 
     def add_at(self, price: i64, order: Order) -> None:
         """Let the order wait at this price, after those that are there. O(1), O(log levels) at a new price."""
-        rank = price * self.sign
-        level = self.levels.get(rank)
+        level = self.level_at(price)
         if level is None:
-            level = PriceLevel(price, rank)
+            level = PriceLevel(price, price * self.sign)
             self.add_level(level)
         level.append(order)
 
@@ -89,11 +82,9 @@ class Ladder:
         level.remove(order)
         if level.head is None and level.price != NONE:
             del self.levels[level.rank]
+            self.ranks.remove(level.rank)
             if level is self.best:
-                self.ranks.pop(0)
-                self.best = self.levels[self.ranks[0]] if self.levels else None
-            else:
-                self.ranks.remove(level.rank)
+                self.best = self.levels[self.ranks.lowest] if self.levels else None
 
     def best_levels(self, limit: int | None = None) -> Iterator[PriceLevel]:
         """The best `limit` levels, or all, best first."""

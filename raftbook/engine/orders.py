@@ -46,7 +46,7 @@ from raftbook.vocabulary.codes import (
     UNTRIGGERED,
 )
 from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.event_bytes import after_fields, field_at, order_names, text_at
+from raftbook.vocabulary.event_bytes import after_fields, field_at, text_at
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason
 
@@ -69,7 +69,7 @@ _STATUS_AT: Final = OrderState.__struct_fields__.index("status")
 
 def new_order(state: State, request: Request) -> Order | None:
     """O(1) and what it costs as an arriving order; O(log live orders) if it expires."""
-    known = _order_of_client(state, request)
+    known = request.known_order
     if known is not None:
         return _repeated_order(state, request, known if isinstance(known, Order) else state.closed_order(known))
     refused_orders = state.refused_orders
@@ -170,31 +170,14 @@ def _refuse_order(state: State, request: Request, refusal: Refusal) -> None:
         )
 
 
-def _order_of_client(state: State, request: Request) -> Order | bytes | None:
-    """The account's order of this client order id: a live one, or the bytes of a closed one."""
-    order = request.known_order
-    return state.registry.closed.find(request.account, request.client_order_id) if order is None else order
-
-
-def _named_order(state: State, request: Request) -> Order | bytes | None:
-    """The order that a cancel or replace names, if it is this account's."""
-    if request.order_id == NONE:
-        return _order_of_client(state, request)
-    order = state.registry.orders.get(request.order_id)
-    if order is None:
-        return None
-    owner = order.account.name if isinstance(order, Order) else order_names(order)[2]
-    return order if owner == request.account else None
-
-
 def cancel_order(state: State, request: Request) -> Order | bytes | None:
     """O(1), O(log levels) for the last order at its price."""
-    known = _named_order(state, request)
+    known = request.known_order
     if request.is_late(state.journal.time):
         return _refuse_change(state, CANCEL_REJECTED, _SUBMISSION_EXPIRED, known)
     if not isinstance(known, Order):
         return _refuse_change(state, CANCEL_REJECTED, _UNKNOWN_ORDER, known)
-    book = state.books[known.symbol]
+    book = state.books[known.listing.symbol]
     if book.phase == CLOSED:
         return _refuse_change(state, CANCEL_REJECTED, Reason.INSTRUMENT_CLOSED, known)
     return end_order(state, known, book, CANCELED, _REQUESTED)
@@ -241,7 +224,7 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
     `quantity` is the whole order's, with what has traded (CME's in-flight mitigation): an order cannot trade more than
     its owner last asked for, whatever traded while the replace was under way.
     """
-    known = _named_order(state, request)
+    known = request.known_order
     if request.is_late(state.journal.time):
         return _refuse_change(state, REPLACE_REJECTED, _SUBMISSION_EXPIRED, known)
     if state.accounts and state.is_blocked(request.account):
@@ -270,6 +253,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> Order:
         order.fees = fees
         order.level.reduce(order, lower_by)
         order.quantity = terms.quantity
+        order.restate()
         journal.order_event(ORDER_REPLACED, book, order, None, NONE)
         return order
     book.withdraw(order)
@@ -283,6 +267,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> Order:
     order.stop_price = terms.stop_price
     order.display_quantity = terms.display_quantity
     order.leaves_quantity = terms.quantity - order.filled_quantity
+    order.restate()
     journal.order_event(ORDER_REPLACED, book, order, None, NONE)
     if order.status == UNTRIGGERED:
         await_trigger(order, book)
@@ -301,7 +286,7 @@ def _refuse_change(
         book = state.books[known.symbol]
     elif known is not None:
         at = field_at(known, _SYMBOL_AT)
-        book = state.books_by_bytes[text_at(known, at)]
+        book = state.books[text_at(known, at).decode()]
         if reason is _UNKNOWN_ORDER:
             detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _SYMBOL_AT)]]
     elif reason is _UNKNOWN_ORDER:

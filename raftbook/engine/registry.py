@@ -6,13 +6,12 @@ from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.closed_orders import ClosedOrders
 from raftbook.engine.expiry import Expiries
-from raftbook.engine.order import Account
+from raftbook.engine.order import Account, Order
 from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.event_bytes import order_names
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
-
-    from raftbook.engine.order import Order
 
 
 IDLE_ACCOUNTS: Final = 1_000
@@ -29,7 +28,6 @@ class OrderRegistry:
 
     __slots__ = (
         "accounts",
-        "accounts_by_bytes",
         "closed",
         "expiries",
         "last_order_id",
@@ -43,7 +41,6 @@ class OrderRegistry:
         self.orders: dict[int, Order | bytes] = {}
         self.closed = ClosedOrders(self.orders, closed_orders_kept)
         self.accounts: dict[str, Account] = {}
-        self.accounts_by_bytes: dict[bytes, Account] = {}
         self.most_accounts = IDLE_ACCOUNTS
         """Drop idle accounts if there are more."""
         self.expiries = Expiries()
@@ -54,6 +51,14 @@ class OrderRegistry:
         account = self.accounts.get(account_name)
         return None if account is None else account.open_orders.get(client_order_id.encode())
 
+    def find_by_id(self, account_name: str, order_id: int) -> Order | bytes | None:
+        """The live or closed order of this id, if it is the account's."""
+        order = self.orders.get(order_id)
+        if order is None:
+            return None
+        owner = order.account.name if isinstance(order, Order) else order_names(order)[2]
+        return order if owner == account_name else None
+
     def open_orders(self, account_name: str) -> list[Order]:
         """The account's live orders, in order-id order; a list of its own. O(their number)."""
         account = self.accounts.get(account_name)
@@ -63,14 +68,14 @@ class OrderRegistry:
         """The account of this name, opened if it is new."""
         account = self.accounts.get(name)
         if account is None:
-            account = self.accounts[name] = self.accounts_by_bytes[name.encode()] = Account(name)
+            account = self.accounts[name] = Account(name, self.closed.by_account.get(name, {}))
         return account
 
     def drop_idle_accounts(self) -> None:
         """Call this between two entries. O(accounts), but only after as many have come."""
         idle = [name for name, account in self.accounts.items() if not account.open_orders and not account.balances]
         for name in idle:
-            del self.accounts[name], self.accounts_by_bytes[name.encode()]
+            del self.accounts[name]
         self.most_accounts = 2 * len(self.accounts) + IDLE_ACCOUNTS
 
     def add(self, order: Order) -> None:

@@ -17,7 +17,18 @@ from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.order import OrderRequest, Terms
 from raftbook.vocabulary import decode_command
-from raftbook.vocabulary.cbor import FALSE, NULL, TEXT, TRUE, UNSIGNED, CborReader, end_of_string
+from raftbook.vocabulary.cbor import (
+    FALSE,
+    HEAD_SIZES,
+    NULL,
+    SHORT_TEXT_SIZES,
+    TEXT,
+    TRUE,
+    UNSIGNED,
+    CborReader,
+    head_at,
+    size_of_string,
+)
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
 from raftbook.vocabulary.types import (
     CLIENT_ORDER_ID_PATTERN,
@@ -34,7 +45,8 @@ if TYPE_CHECKING:
 
     from raftbook.engine.order import Account, Order
     from raftbook.engine.order_book import OrderBook
-    from raftbook.vocabulary.commands import Command, Malformed
+    from raftbook.engine.registry import OrderRegistry
+    from raftbook.vocabulary.commands import Command
 
 OTHER: Final = 0
 """The number of a command that is not about one order: it becomes an object (commands.py)."""
@@ -77,15 +89,18 @@ class _Names:
 
 @final
 class Request(OrderRequest):
-    """`trusted` commands come from a program that uses the engine as a library: they may have values that the log
+    """The command stands in `raw` from `begin` to `end`.
+
+    A command with an `original` comes from a program that uses the engine as a library. It may have values that the log
     refuses, such as a quantity of zero, which the engine then refuses with an event.
     """
 
     __slots__ = (
-        "_accounts",
         "_books",
         "_names",
+        "_registry",
         "account",
+        "at",
         "begin",
         "book",
         "display_quantity",
@@ -93,9 +108,9 @@ class Request(OrderRequest):
         "end",
         "expire_time",
         "feature_level",
+        "has_later_terms",
         "known_account",
         "known_order",
-        "malformed",
         "not_after",
         "number_decimals",
         "order_id",
@@ -104,6 +119,7 @@ class Request(OrderRequest):
         "price_decimals",
         "quantity",
         "quantity_decimals",
+        "raw",
         "spend",
         "spend_decimals",
         "stop_price",
@@ -111,31 +127,33 @@ class Request(OrderRequest):
         "terms",
     )
 
-    def __init__(self, books: dict[bytes, OrderBook], accounts: dict[bytes, Account]) -> None:
-        """`books` and `accounts` are those that exist, by the name as commands have it."""
+    def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry) -> None:
         super().__init__()
         self._books = books
-        self._accounts = accounts
+        self._registry = registry
         self._names: dict[bytes, _Names] = {}
         self.feature_level: i64 = 1
         """That of the exchange. It decides which client order ids are valid, and whether there is `spend`."""
+        self.raw = b""
+        self.at: i64 = 0
+        """After the number that was read last."""
         self.begin: i64 = 0
         self.end: i64 = 0
         self.original: Command | None = None
-        """What the caller gave, if it came as an object."""
-        self.malformed: Malformed | None = None
-        """Stands for bytes that are not a command."""
+        """What the caller gave, if it came as an object. A Malformed stands for bytes that are not a command."""
         self.book: OrderBook | None = None
         """That of the symbol, None if there is none."""
         self.account = ""
         self.known_account: Account | None = None
-        self.known_order: Order | None = None
-        """The account's live order of this client order id."""
+        self.known_order: Order | bytes | None = None
+        """The account's order that the command names: a live one, or the bytes of a closed one."""
         self.order_id: i64 = NONE
         self.price: i64 = NONE
         self.price_decimals: i64 = 0
         self.quantity: i64 = NONE
         self.quantity_decimals: i64 = 0
+        self.has_later_terms = False
+        """Whether it has a stop price, a display quantity, an expire time or `spend`, or may have one."""
         self.stop_price: i64 = NONE
         self.stop_price_decimals: i64 = 0
         self.display_quantity: i64 = NONE
@@ -154,75 +172,75 @@ class Request(OrderRequest):
         """Call this when accounts are dropped."""
         self._names.clear()
 
-    def read(self, raw: bytes, begin: i64, end: i64, trusted: bool) -> i64:
+    def read(self, raw: bytes, begin: i64, end: i64, original: Command | None) -> i64:
         """Read the command at `begin`, and say which it is: NEW_ORDER, CANCEL_ORDER, REPLACE_ORDER or OTHER.
 
         Raises ValueError or IndexError if it is one of the three, but not valid.
         """
-        self.raw, self.begin, self.end = raw, begin, end
-        self.original = None
-        self.malformed = None
+        self.raw = raw
+        self.begin = begin
+        self.end = end
+        self.original = original
+        if self.has_later_terms:
+            self._forget_later_terms()
         if end - begin < 4 or raw[begin + 1] != 1:
             return OTHER
         length: i64 = raw[begin]
         number: i64 = raw[begin + 2]
-        self.at = begin + 3
         if number == NEW_ORDER and (length in (0x8C, 0x90) or (length == 0x91 and self.feature_level > 2)):
-            self._read_new_order(length, trusted)
+            at = self._read_new_order(raw, begin + 3, length)
         elif number == CANCEL_ORDER and length == 0x86:
-            self._read_order_name(trusted)
-            self.not_after = self._time()
+            at = self._read_not_after(raw, self._read_order_name(raw, begin + 3))
         elif number == REPLACE_ORDER and length in (0x88, 0x8B):
-            self._read_replace_order(length, trusted)
+            at = self._read_replace_order(raw, begin + 3, length)
         else:
             return OTHER
-        if self.at != end:
+        if at != end:
             raise ValueError("the command is cut short, or bytes follow it")
         return number
 
-    def _read_new_order(self, length: i64, trusted: bool) -> None:
-        raw, begin = self.raw, self.at
-        at = end_of_string(raw, end_of_string(raw, begin, TEXT), TEXT)
-        self._find_names(raw[begin:at], trusted)
-        begin, at = at, end_of_string(raw, at, TEXT)
-        self._read_client_order_id(begin, at, trusted)
-        side: i64 = raw[at]
-        order_type: i64 = raw[at + 1]
-        time_in_force: i64 = raw[at + 2]
+    # These methods read from `at` on, and return where they ended.
+
+    def _read_new_order(self, raw: bytes, at: i64, length: i64) -> i64:
+        size: i64 = SHORT_TEXT_SIZES[raw[at]]
+        if size == 0:
+            size = size_of_string(raw, at, TEXT)
+        at = self._read_client_order_id(raw, self._read_names(raw, at, at + size))
+        self.side = side = raw[at]
+        self.order_type = order_type = raw[at + 1]
+        self.time_in_force = time_in_force = raw[at + 2]
         if not (1 <= side <= 2 and 1 <= order_type <= 4 and 1 <= time_in_force <= 5):
             raise ValueError(_NO_WORD)
-        self.side, self.order_type, self.time_in_force = side, order_type, time_in_force
-        self.at = at + 3
-        self.price = self._number(1, trusted)
+        self.price = self._number(raw, at + 3, 1)
         self.price_decimals = self.number_decimals
-        self.spend = NONE
         if length == 0x91:
             self._pass_over_quantity()
         else:
-            self.quantity = self._number(1, trusted)
+            self.quantity = self._number(raw, self.at, 1)
             self.quantity_decimals = self.number_decimals
             if self.quantity == NONE:
                 raise ValueError("a new order needs a quantity")
-        at = self.at
-        flag: i64 = raw[at]
+        flag: i64 = raw[self.at]
+        self.post_only = flag == TRUE
         if flag not in (FALSE, TRUE):
             raise ValueError("neither true nor false")
-        self.post_only = flag == TRUE
-        self.at = at + 1
-        self.not_after = self._time()
-        self.self_trade_prevention = NONE
-        if length > 0x8C:
-            self._read_later_terms(1, trusted)
-            self.self_trade_prevention = self._prevention()
-            if length == 0x91:
-                self.spend = self._number(1, trusted)
-                self.spend_decimals = self.number_decimals
-                if self.spend == NONE:
-                    raise ValueError("the longest form of an order without `spend`")
-            elif self.self_trade_prevention == NONE and self._has_no_later_terms():
+        at = self._read_not_after(raw, self.at + 1)
+        if length == 0x8C:
+            return at
+        at = self._read_later_terms(raw, at, 1)
+        if raw[at] != NULL:
+            self.self_trade_prevention = raw[at]
+            if not 1 <= self.self_trade_prevention <= 5:
+                raise ValueError(_NO_WORD)
+        if length == 0x90:
+            if self.self_trade_prevention == NONE and self._has_no_later_terms():
                 raise ValueError("the long form of an order without later fields")
-        else:
-            self._forget_later_terms()
+            return at + 1
+        self.spend = self._number(raw, at + 1, 1)
+        self.spend_decimals = self.number_decimals
+        if self.spend == NONE:
+            raise ValueError("the longest form of an order without `spend`")
+        return self.at
 
     def _pass_over_quantity(self) -> None:
         if self.raw[self.at : self.at + 3] != _NO_QUANTITY:
@@ -230,79 +248,78 @@ class Request(OrderRequest):
         self.at += 3
         self.quantity = NONE
 
-    def _read_replace_order(self, length: i64, trusted: bool) -> None:
-        self._read_order_name(trusted)
+    def _read_replace_order(self, raw: bytes, at: i64, length: i64) -> i64:
         self.time_in_force = NONE
-        self.price = self._number(1, trusted)
+        self.price = self._number(raw, self._read_order_name(raw, at), 1)
         self.price_decimals = self.number_decimals
-        self.quantity = self._number(0, trusted)
+        self.quantity = self._number(raw, self.at, 0)
         self.quantity_decimals = self.number_decimals
-        self.not_after = self._time()
+        at = self._read_not_after(raw, self.at)
         if length > 0x88:
-            self._read_later_terms(0, trusted)
+            at = self._read_later_terms(raw, at, 0)
             if self._has_no_later_terms():
                 raise ValueError("the long form of a replace without later fields")
-        else:
-            self._forget_later_terms()
+        return at
 
-    def _read_order_name(self, trusted: bool) -> None:
-        """The account, and exactly one of order id and client order id."""
-        raw, begin = self.raw, self.at
-        at = end_of_string(raw, begin, TEXT)
-        self._find_names(raw[begin:at], trusted)
+    def _read_order_name(self, raw: bytes, at: i64) -> i64:
+        """The account, and exactly one of order id and client order id. Finds the order."""
+        at = self._read_names(raw, at, at)
         if raw[at] == NULL:
             self.order_id = NONE
-            self.at = end_of_string(raw, at + 1, TEXT)
-            self._read_client_order_id(at + 1, self.at, trusted)
-            return
-        self.at = at
-        self.order_id = self.integer()
+            return self._read_client_order_id(raw, at + 1)
+        self.order_id = CborReader(raw, at).integer()
         self.client_order_id = b""
-        if raw[self.at] != NULL or (self.order_id < 1 and not trusted):
+        self.known_order = self._registry.find_by_id(self.account, self.order_id)
+        at += HEAD_SIZES[raw[at]]
+        if raw[at] != NULL or (self.order_id < 1 and self.original is None):
             raise ValueError("an order id from 1 on, or a client order id, names the order")
-        self.at += 1
+        return at + 1
 
-    def _read_later_terms(self, least_display_quantity: i64, trusted: bool) -> None:
-        self.stop_price = self._number(1, trusted)
+    def _read_later_terms(self, raw: bytes, at: i64, least_display_quantity: i64) -> i64:
+        self.has_later_terms = True
+        self.stop_price = self._number(raw, at, 1)
         self.stop_price_decimals = self.number_decimals
-        self.display_quantity = self._number(least_display_quantity, trusted)
+        self.display_quantity = self._number(raw, self.at, least_display_quantity)
         self.display_quantity_decimals = self.number_decimals
-        self.expire_time = self._time()
+        at = self.at
+        if raw[at] != NULL:
+            self.expire_time = head_at(raw, at, UNSIGNED)
+        return at + HEAD_SIZES[raw[at]]
 
     def _forget_later_terms(self) -> None:
-        self.stop_price = NONE
-        self.display_quantity = NONE
-        self.expire_time = NONE
+        self.has_later_terms = False
+        self.stop_price = self.display_quantity = self.expire_time = self.self_trade_prevention = self.spend = NONE
 
     def _has_no_later_terms(self) -> bool:
         return self.stop_price == NONE and self.display_quantity == NONE and self.expire_time == NONE
 
-    # Single fields.
-
-    def _find_names(self, raw: bytes, trusted: bool) -> None:
-        """The symbol, if the command has one, and the account."""
-        names = self._names.get(raw)
+    def _read_names(self, raw: bytes, at: i64, account_at: i64) -> i64:
+        """The symbol, if there is one before the account, and the account."""
+        end: i64 = account_at + SHORT_TEXT_SIZES[raw[account_at]]
+        if end == account_at:
+            end += size_of_string(raw, account_at, TEXT)
+        names = self._names.get(raw[at:end])
         if names is None:
-            names = self._new_names(raw, trusted)
+            names = self._new_names(raw[at:end])
         self.book = names.book
         self.symbol = names.symbol
         self.known_account = names.known_account
         self.account = names.account
+        return end
 
-    def _new_names(self, raw: bytes, trusted: bool) -> _Names:
+    def _new_names(self, raw: bytes) -> _Names:
         reader = CborReader(raw, 0)
         names = _Names()
         account = reader.text_bytes()
         if reader.at < len(raw):
-            symbol, account = account, reader.text_bytes()
-            names.symbol = symbol.decode()
-            names.book = self._books.get(symbol)
-            if names.book is None and not trusted and SYMBOL_PATTERN.fullmatch(names.symbol) is None:
+            names.symbol, account = account.decode(), reader.text_bytes()
+            names.book = self._books.get(names.symbol)
+            if names.book is None and self.original is None and SYMBOL_PATTERN.fullmatch(names.symbol) is None:
                 raise ValueError("not a valid symbol")
         names.account = account.decode()
-        names.known_account = self._accounts.get(account)
+        names.known_account = self._registry.accounts.get(names.account)
         if names.known_account is None:
-            if not trusted:
+            if self.original is None:
                 _check_text(account, _IN_IDENTIFIERS, 36)
         elif names.book is not None or not names.symbol:
             if len(self._names) >= _MOST_NAMES:
@@ -310,72 +327,72 @@ class Request(OrderRequest):
             self._names[raw] = names
         return names
 
-    def _read_client_order_id(self, begin: i64, end: i64, trusted: bool) -> None:
-        raw = self.raw
-        size = end - begin
-        text = raw[begin + (1 if size < 25 else 2 if size < 258 else 3) : end]
+    def _read_client_order_id(self, raw: bytes, at: i64) -> i64:
+        """Finds the order too."""
+        end: i64 = at + SHORT_TEXT_SIZES[raw[at]]
+        if end == at:
+            end += size_of_string(raw, at, TEXT)
+        self.client_order_id = text = raw[at + HEAD_SIZES[raw[at]] : end]
         account = self.known_account
-        self.client_order_id = text
-        self.known_order = None if account is None else account.open_orders.get(text)
-        if self.known_order is None and not trusted:
+        known: Order | bytes | None
+        if account is None:
+            known = self._registry.closed.find(self.account, text)
+        else:
+            known = account.open_orders.get(text)
+            if known is None:
+                known = account.closed_orders.get(text)
+        self.known_order = known
+        if known is None and self.original is None:
             if self.feature_level == 1:
                 _check_text(text, _IN_IDENTIFIERS, 36)
             else:
                 _check_text(text, _IN_CLIENT_ORDER_IDS, 64)
+        return end
 
-    def _prevention(self) -> i64:
-        value: i64 = self.raw[self.at]
-        self.at += 1
-        if value == NULL:
-            return NONE
-        if not 1 <= value <= 5:
-            raise ValueError(_NO_WORD)
-        return value
+    def _read_not_after(self, raw: bytes, at: i64) -> i64:
+        if raw[at] == NULL:
+            self.not_after = NONE
+            return at + 1
+        self.not_after = head_at(raw, at, UNSIGNED)
+        return at + HEAD_SIZES[raw[at]]
 
-    def _time(self) -> i64:
-        """Nanoseconds since the epoch."""
-        if self.raw[self.at] == NULL:
-            self.at += 1
-            return NONE
-        return self.head(UNSIGNED)
-
-    def _number(self, least: i64, trusted: bool) -> i64:
-        """The mantissa of a number, whose decimals are in `number_decimals` then."""
-        raw, at = self.raw, self.at
-        first: i64 = raw[at]
-        if first != _NUMBER:
-            if first != NULL:
+    def _number(self, raw: bytes, at: i64, least: i64) -> i64:
+        """The mantissa of the number at `at`. Sets `number_decimals`, and `self.at` to its end."""
+        if raw[at] != _NUMBER:
+            if raw[at] != NULL:
                 raise ValueError("not a number")
             self.at = at + 1
             return NONE
+        at += 1
+        if self.original is not None:
+            return self._any_number(CborReader(raw, at))
+        mantissa = head_at(raw, at, UNSIGNED)
+        at += HEAD_SIZES[raw[at]]
+        self.number_decimals = raw[at]
         self.at = at + 1
-        if trusted and raw[at + 1] == _INTEGER_64 and raw[at + 2] > 0x7F:
-            self.at = at + 10
-            self.head(UNSIGNED)
-            self.number_decimals = BEYOND_64_BITS
-            return MAX_INTEGER
-        if trusted:
-            mantissa = self.integer()
-            self.number_decimals = self.head(UNSIGNED)
-            return BELOW_ZERO if mantissa < 0 else mantissa
-        mantissa = self.head(UNSIGNED)
-        decimals: i64 = raw[self.at]
-        self.at += 1
-        self.number_decimals = decimals
-        if mantissa < least or decimals > MAX_DECIMALS:
+        if mantissa < least or self.number_decimals > MAX_DECIMALS:
             raise ValueError("a number that is out of range")
         return mantissa
+
+    def _any_number(self, reader: CborReader) -> i64:
+        """As `_number`, for one that may be out of range."""
+        is_huge = reader.raw[reader.at] == _INTEGER_64 and reader.raw[reader.at + 1] > 0x7F
+        if is_huge:
+            reader.at += 9
+            mantissa: i64 = MAX_INTEGER
+        else:
+            mantissa = reader.integer()
+        self.number_decimals = reader.head(UNSIGNED)
+        self.at = reader.at
+        if is_huge:
+            self.number_decimals = BEYOND_64_BITS
+        return BELOW_ZERO if mantissa < 0 else mantissa
 
     # The whole command.
 
     def is_late(self, time: i64) -> bool:
         """Whether the time has passed until which it may be executed."""
         return self.not_after != NONE and time > self.not_after
-
-    def command_reader(self) -> CborReader:
-        """Reads the command again from its start."""
-        self.at = self.begin
-        return self
 
     def command(self) -> Command:
         """The command as an object. O(size)."""

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from raftbook.engine.invariants import check_state
 from raftbook.engine.listing import Fees
-from raftbook.engine.order import order_of
+from raftbook.engine.order import OrderRequest, order_of
 from raftbook.engine.triggers import await_trigger
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.codes import AUCTION, BUY, IOC, NONE, OPEN, UNTRIGGERED
@@ -248,11 +248,11 @@ def _each(rows: object, use_up: bool) -> Iterator[object]:
 
 
 def _restore_orders(state: State, use_up: bool, rows: object) -> list[Order]:
-    orders = []
+    orders, request = [], OrderRequest()
     for fields in _each(rows, use_up):
         row = _read_order(state, fields)
         listing = state.books[row.symbol].listing
-        orders.append(order_of(row, state.request, listing, state.registry.account(row.account)))
+        orders.append(order_of(row, request, listing, state.registry.account(row.account)))
     return orders
 
 
@@ -331,7 +331,7 @@ def _restore_closed(state: State, account: str, fields: object) -> None:
         raise ValueError(f"snapshot: order {row.order_id} is listed by an account that is not its own")
     if row.order_id in state.registry.orders:
         raise ValueError(f"snapshot: order {row.order_id} occurs twice")
-    closed.restore(row, cast("Sequence[PlainValue]", fields))
+    closed.restore(row, cast("Sequence[PlainValue]", fields), state.registry.accounts.get(row.account))
     listing = state.books[row.symbol].listing
     listing.closed_net_quantity += row.filled_quantity if row.side == BUY else -row.filled_quantity
 

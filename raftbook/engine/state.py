@@ -123,7 +123,6 @@ class State:
         "accounts",
         "api_keys",
         "books",
-        "books_by_bytes",
         "cancel_times",
         "funds",
         "instruments",
@@ -139,7 +138,6 @@ class State:
     def __init__(self, closed_orders_kept: int, most_keys: int, feature_level: int) -> None:
         self.instruments: dict[str, Instrument] = {}
         self.books: dict[str, OrderBook] = {}
-        self.books_by_bytes: dict[bytes, OrderBook] = {}
         self.registry = OrderRegistry(closed_orders_kept)
         self.refused_orders = RefusedOrders()
         self.api_keys = ApiKeys(most_keys)
@@ -148,7 +146,7 @@ class State:
         self.accounts: dict[str, AccountRecord] = {}
         self.cancel_times: list[tuple[int, str]] = []
         self.journal = Journal()
-        self.request = Request(self.books_by_bytes, self.registry.accounts_by_bytes)
+        self.request = Request(self.books, self.registry)
         self.refusal: int = COMMAND_REJECTED
         """The kind of the event if the command at work is refused. Only those about one order have more than one."""
         self.feature_level = feature_level
@@ -167,14 +165,14 @@ class State:
     def closed_order(self, closed: bytes) -> Order:
         """A closed order as it was."""
         row = read_row(OrderRow, self.registry.closed.row(closed))
-        order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account))
+        order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account, {}))
         order.closed = closed
         return order
 
     def open_book(self, instrument: Instrument) -> OrderBook:
         """The book of an instrument that is new."""
         symbol = instrument.symbol
-        book = self.books[symbol] = self.books_by_bytes[symbol.encode()] = OrderBook(instrument)
+        book = self.books[symbol] = OrderBook(instrument)
         self.set_instrument(book, instrument)
         if instrument.max_open_orders is not None:
             self.registry.limited_symbols[symbol] = instrument.max_open_orders

@@ -109,32 +109,29 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
 
 def _terms_of_request(request: Request, listing: Listing, time: i64) -> Terms | Refusal:
     """In units, and on tick and lot. They are `request.terms`, and so those of the next command later."""
-    expire_time = request.expire_time
-    if request.time_in_force == DAY:
-        expire_time = _end_of_day(time)
-    if expire_time != NONE and expire_time <= time:
-        return _EXPIRED
-    decimals, tick = listing.price_decimals, listing.tick_size
-    price = _units(request.price, request.price_decimals, decimals, tick)
-    if price == _INVALID:
-        return _price_refusal("price", request, listing)
-    stop_price = _units(request.stop_price, request.stop_price_decimals, decimals, tick)
-    if stop_price == _INVALID:
-        return _price_refusal("stop_price", request, listing)
-    decimals, lot = listing.quantity_decimals, listing.lot_size
-    quantity = _units(request.quantity, request.quantity_decimals, decimals, lot)
-    if quantity == _INVALID:
-        return _quantity_refusal("quantity", request, listing)
-    tip = _units(request.display_quantity, request.display_quantity_decimals, decimals, lot)
-    if tip == _INVALID:
-        return _quantity_refusal("display_quantity", request, listing)
     terms = request.terms
-    terms.price = price
-    terms.quantity = quantity
-    terms.stop_price = stop_price
-    terms.display_quantity = tip
-    terms.expire_time = expire_time
-    terms.spend = NONE
+    terms.stop_price = terms.display_quantity = terms.spend = NONE
+    terms.expire_time = _end_of_day(time) if request.time_in_force == DAY else request.expire_time
+    if terms.expire_time != NONE and terms.expire_time <= time:
+        return _EXPIRED
+    terms.price = _units(request.price, request.price_decimals, listing.price_decimals, listing.tick_size)
+    if terms.price == _INVALID:
+        return _price_refusal("price", request, listing)
+    if request.stop_price != NONE:
+        terms.stop_price = _units(
+            request.stop_price, request.stop_price_decimals, listing.price_decimals, listing.tick_size
+        )
+        if terms.stop_price == _INVALID:
+            return _price_refusal("stop_price", request, listing)
+    terms.quantity = _units(request.quantity, request.quantity_decimals, listing.quantity_decimals, listing.lot_size)
+    if terms.quantity == _INVALID:
+        return _quantity_refusal("quantity", request, listing)
+    if request.display_quantity != NONE:
+        terms.display_quantity = _units(
+            request.display_quantity, request.display_quantity_decimals, listing.quantity_decimals, listing.lot_size
+        )
+        if terms.display_quantity == _INVALID:
+            return _quantity_refusal("display_quantity", request, listing)
     return terms
 
 

@@ -8,7 +8,7 @@ and its updates with it. A subscriber that misses a forgotten update starts agai
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.order_book import OrderBook
@@ -20,7 +20,7 @@ from raftbook.market_data.symbol_base import SymbolBase, base_of, order_count_of
 from raftbook.market_data.symbol_fold import SymbolEvent, events_by_symbol
 from raftbook.vocabulary.event_bytes import decode_events, decode_trade
 from raftbook.vocabulary.events import Event, InstrumentEvent, Trade
-from raftbook.vocabulary.execution import Execution, Told, Touched
+from raftbook.vocabulary.execution import EntryResult, Touched
 from raftbook.vocabulary.records import Instrument
 
 
@@ -31,7 +31,7 @@ class FeedEntry:
         "_by_account",
         "_by_symbol",
         "_events",
-        "_told",
+        "_result",
         "_with_money",
         "index",
         "size",
@@ -39,13 +39,13 @@ class FeedEntry:
         "timestamp",
     )
 
-    def __init__(self, index: int, timestamp: int, told: Told) -> None:
-        self.index = index
-        self.timestamp = timestamp
+    def __init__(self, result: EntryResult) -> None:
+        self.index = result.log_index
+        self.timestamp = result.timestamp
         self.symbols: list[SymbolFeed] = []
-        self.size = told.event_count or 1
+        self.size = result.event_count or 1
         """How many events it counts as. An entry without events takes room as well."""
-        self._told = told
+        self._result = result
         self._events: tuple[Event, ...] | None = None
         self._by_account: dict[str, list[Event]] | None = None
         self._by_symbol: dict[str, list[SymbolEvent]] | None = None
@@ -55,7 +55,7 @@ class FeedEntry:
     def events(self) -> tuple[Event, ...]:
         """O(events) the first time."""
         if self._events is None:
-            self._events = decode_events(self._told.events, self._told.event_count)
+            self._events = decode_events(self._result.events, self._result.event_count)
         return self._events
 
     @property
@@ -163,20 +163,19 @@ class Feed:
         if not self._listeners[symbol]:
             del self._listeners[symbol]
 
-    def apply(self, index: int, executions: Sequence[Execution]) -> None:
-        """Add the executions of the entry at `index`. The exchange has applied this entry, and perhaps later ones.
+    def apply(self, result: EntryResult) -> None:
+        """Add what an entry led to. The exchange has applied this entry, and perhaps later ones.
 
         O(events), and for symbols that are followed the cost of SymbolFeed.take. Raises SequenceGapError if events are
         missing.
         """
-        assert index > self.index, f"entry {index} after index {self.index}"
-        self.index = index
-        if not executions:
+        assert result.log_index > self.index, f"entry {result.log_index} after index {self.index}"
+        if not result.runs:
+            self.advance(result.log_index)
             return
-        told = executions[0].told
-        assert told is not None, "executions come from an exchange"
-        entry = FeedEntry(index, executions[0].timestamp, told)
-        for touched in told.touched:
+        self.index = result.log_index
+        entry = FeedEntry(result)
+        for touched in result.touched:
             symbol_feed = self._symbols.get(touched.symbol) or self._begin(entry, touched)
             symbol_feed.take(entry, touched)
             entry.symbols.append(symbol_feed)

@@ -75,7 +75,7 @@ class ReportWriter:
 
     def _may_have_secrets(self, execution: Execution) -> bool:
         """If a command about an order has only one event, that event is about this order."""
-        return not self._sees_all and (execution.event_count != 1 or execution.order_first == NONE)
+        return not self._sees_all and (execution.event_count != 1 or execution.order_at == NONE)
 
 
 def without_others(event: Json, caller: Caller) -> Json:

@@ -9,17 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
-from librt.strings import (
-    BytesWriter,
-    read_i32_be,
-    read_i32_le,
-    read_i64_be,
-    read_i64_le,
-    write_i32_le,
-    write_i64_le,
-)
+from librt.strings import BytesWriter, read_i32_be, read_i64_be, read_i64_le, write_i64_le
 
 from raftbook.json_format.numbers import average_units, decimal_text
+from raftbook.json_format.pieces import NO_PIECE, Piece, escaped, write_decimal, write_whole
 from raftbook.json_format.shapes import (
     ANY_INTEGER,
     AVERAGED,
@@ -45,11 +38,12 @@ from raftbook.json_format.shapes import (
     WORDS,
     Shape,
 )
-from raftbook.vocabulary.codes import NEW_ORDER, NONE
+from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, encode_plain
 from raftbook.vocabulary.events import OrderState, Rejection
-from raftbook.vocabulary.types import FEE_DECIMALS, MAX_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
+from raftbook.vocabulary.execution import APART
+from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -61,51 +55,9 @@ if TYPE_CHECKING:
 
 _LABELS: Final = [b""] + [f'{{"event":"{kind.label}"'.encode() for kind in EventKind]
 
-_WHOLE: Final = [b"%d" % number for number in range(10_000)]
-_FOUR_DIGITS: Final = b"".join([b"%04d" % number for number in range(10_000)])
-_SCALES: Final = [10**decimals for decimals in range(MAX_DECIMALS + 1)]
 _encode_json: Final = msgspec.json.encode
-_NO_BYTES: Final = b"\xc1"
-"""No event has this byte where a field begins."""
-
-
-def write_whole(out: BytesWriter, number: i64) -> None:
-    """A number that is not negative."""
-    if number < 10:
-        digit: int = 48 + number
-        out.append(digit)
-    elif number < 10_000:
-        out.write(_WHOLE[number])
-    else:
-        above = number // 10_000
-        write_whole(out, above)
-        write_i32_le(out, read_i32_le(_FOUR_DIGITS, 4 * (number - above * 10_000)))
-
-
-def _write_digits(out: BytesWriter, number: i64, digits: i64) -> None:
-    """Exactly so many digits."""
-    if digits > 4:
-        above = number // 10_000
-        _write_digits(out, above, digits - 4)
-        number -= above * 10_000
-        digits = 4
-    end = 4 * number + 4
-    out.write(_FOUR_DIGITS[end - digits : end])
-
-
-def write_decimal(out: BytesWriter, units: i64, decimals: i64) -> None:
-    """`units` of 10**-`decimals`, with exactly that many decimals."""
-    if decimals == 0:
-        write_whole(out, units)
-    elif decimals > MAX_DECIMALS:
-        out.write(b"0.")  # With more than 18 decimals, every 64-bit integer is below one.
-        _write_digits(out, units, decimals)
-    else:
-        scale: i64 = _SCALES[decimals]
-        whole = units // scale
-        write_whole(out, whole)
-        out.append(46)
-        _write_digits(out, units - whole * scale, decimals)
+_SLOTS: Final = 4_093
+"""For pieces of orders with the same decimals. A prime."""
 
 
 def _write_average(out: BytesWriter, notional: int, quantity: int, decimals: int) -> None:
@@ -127,41 +79,43 @@ class EventText:
     """
 
     __slots__ = (
+        "_accepted_head",
         "_decimals",
         "_instrument_count",
         "_instruments",
-        "_known",
         "_log_index",
         "_names_symbol",
         "_not_after",
+        "_order_amounts",
         "_order_at",
         "_order_end",
         "_order_name",
-        "_order_out",
         "_order_symbol",
         "_order_terms",
+        "_origin",
+        "_pieces",
         "_place",
-        "_place_bytes",
+        "_reason",
+        "_rejected_head",
+        "_scratch",
         "_symbol",
-        "_symbol_text",
         "_time",
         "at",
         "is_duplicate",
-        "origin",
-        "origin_text",
         "out",
+        "own_out",
         "raw",
-        "refusal",
     )
 
     def __init__(self) -> None:
-        self.out = BytesWriter()
+        self.out = self.own_out = BytesWriter()
+        self._scratch = BytesWriter()
         self.raw = b""
         self.at: i64 = 0
-        self.origin = ""
-        """That of the last report, and below the JSON that names it."""
-        self.origin_text = b""
-        self.refusal = b""
+        self._origin: str | None = None
+        """That of the last report, and below how its reports begin."""
+        self._accepted_head = self._rejected_head = b""
+        self._reason = b""
         """The reason and the detail of the last refusal, as JSON."""
         self.is_duplicate = False
         """Whether the last event answers a repeated submission."""
@@ -169,38 +123,31 @@ class EventText:
         """That of the refused command, 0 without one."""
         self._instruments: Mapping[str, Instrument] = {}
         self._instrument_count = 0
-        # The last symbol: as events have it, and as JSON.
-        self._symbol = b""
-        self._symbol_text = b""
+        self._symbol = NO_PIECE
         self._names_symbol = True
         """Whether the next symbol is written. A record in an event leaves it out if the event has it."""
         self._decimals = bytes(AVERAGED + 1)
         """How many decimals a number has, by its kind."""
-        self._known: dict[bytes, bytes] = {}
-        """The JSON of numbers and words of orders with these decimals, by their bytes."""
+        self._pieces = _pieces_for(self._decimals)
         self._log_index: i64 = NONE
         self._time: i64 = NONE
-        self._place = b""
-        """Log index and time as JSON, and below as events have them. All events of an entry have the same."""
-        self._place_bytes = _NO_BYTES
-        # The last order: its place in `raw`, and its JSON before and after the symbol.
+        self._place = NO_PIECE
+        """Log index and time. All events of an entry have the same."""
+        # The last order: its place in `raw`, and its JSON.
         self._order_at: i64 = NONE
         self._order_end: i64 = 0
-        self._order_out = BytesWriter()
-        self._order_name = b""
-        self._order_symbol = b""
-        self._order_terms = b""
+        self._order_name = self._order_symbol = self._order_terms = self._order_amounts = b""
 
-    def begin(self, instruments: Mapping[str, Instrument]) -> None:
-        """Starts a new text."""
-        self.out.truncate(0)
-        self.refusal = b""
+    def begin(self, out: BytesWriter, instruments: Mapping[str, Instrument]) -> None:
+        """Starts a new text at the end of `out`."""
+        self.out = out
+        self._reason = b""
         self.is_duplicate = False
         self._names_symbol = True
         if instruments is not self._instruments or len(instruments) != self._instrument_count:
             self._instruments = instruments
             self._instrument_count = len(instruments)
-            self._symbol = b""
+            self._symbol = NO_PIECE
 
     def read(self, raw: bytes, at: i64) -> None:
         """Goes on with other bytes."""
@@ -269,9 +216,10 @@ class EventText:
         size = self._text_size()
         raw, begin = self.raw, self.at
         self.at = begin + size
-        if size <= 8 and begin + 8 <= len(raw):  # Compiled, this takes a third of the time of a slice.
+        if size <= 16 and begin + 16 <= len(raw):  # Compiled, this takes a third of the time of a slice.
             write_i64_le(out, read_i64_le(raw, begin))
-            out.truncate(len(out) - 8 + size)
+            write_i64_le(out, read_i64_le(raw, begin + 8))
+            out.truncate(len(out) - 16 + size)
         else:
             out.write(raw[begin : begin + size])
         out.append(34)
@@ -295,14 +243,12 @@ class EventText:
         return False
 
     def _read_symbol(self) -> None:
-        raw, at, known = self.raw, self.at, self._symbol
-        size: i64 = len(known)
-        if size > 0 and raw[at : at + size] == known:
-            self.at = at + size
+        at = self.at
+        if self._symbol.stands_at(self.raw, at):
+            self.at = at + self._symbol.size
             return
         symbol = self._text()
-        self._symbol = raw[at : self.at]
-        self._symbol_text = b',"symbol":"' + symbol + b'"'
+        self._symbol = Piece(self.raw[at : self.at], 1, b',"symbol":"' + symbol + b'"')
         instrument = self._instruments.get(symbol.decode())
         if instrument is not None:  # The refusal of an unknown symbol has no amounts of its own.
             prices, quantities = instrument.price_decimals, instrument.quantity_decimals
@@ -310,7 +256,7 @@ class EventText:
             self._decimals = bytes(
                 (0, 0, prices, quantities, quantities, notionals, PERCENT_DECIMALS, quantities, notionals)
             )
-            self._known = _KNOWN.setdefault(self._decimals, {})
+            self._pieces = _pieces_for(self._decimals)
 
     # The text.
 
@@ -326,48 +272,79 @@ class EventText:
         if shape.place_index > 1:  # Before log index and time, it may have a symbol and a sequence.
             if self._has_value():
                 self._read_symbol()
-                out.write(self._symbol_text)
+                out.write(self._symbol.text)
                 self._names_symbol = False
             if self._has_value():
                 out.write(b',"sequence":')
                 write_whole(out, self._integer())
-        begin, known = self.at, self._place_bytes
-        end = begin + len(known)
-        if self.raw[begin:end] == known:
-            self.at = end
-            out.write(self._place)
+        if self._place.stands_at(self.raw, self.at):
+            self.at += self._place.size
         else:
-            self.write_place(self._integer(), self._integer())
-            self._place_bytes = self.raw[begin : self.at]
+            self._set_place(self._integer(), self._integer())
+        out.write(self._place.text)
         if shape is _REFUSAL:
             self._refusal()
         else:
             self._fields(out, shape, shape.place_index + 2, length)
         out.append(125)
 
-    def write_place(self, log_index: i64, time: i64) -> None:
-        out = self.out
-        if log_index != self._log_index or time != self._time:
-            self._log_index = log_index
-            self._time = time
-            self._place_bytes = _NO_BYTES
-            self._place = b',"log_index":%d,"timestamp":%d' % (log_index, time)
-        out.write(self._place)
+    def _set_place(self, log_index: i64, time: i64) -> None:
+        self._log_index = log_index
+        self._time = time
+        raw = encode_plain(log_index) + encode_plain(time)
+        self._place = Piece(raw, 2, b',"log_index":%d,"timestamp":%d' % (log_index, time))
 
-    def order(self) -> None:
-        """The next order, in an object of its own."""
+    def report(self, origin: str, origin_sequence: i64, execution: Execution) -> None:
+        """`execution` has its events as bytes."""
+        out, result = self.out, execution.result
+        assert result is not None
+        if origin != self._origin:
+            self._origin = origin
+            self._accepted_head = b'{"status":"accepted","origin":"%b","origin_sequence":' % origin.encode()
+            self._rejected_head = self._accepted_head.replace(b"accepted", b"rejected", 1)
+        out.write(self._accepted_head if execution.accepted else self._rejected_head)
+        write_whole(out, origin_sequence)
+        if execution.log_index != self._log_index or execution.timestamp != self._time:
+            self._set_place(execution.log_index, execution.timestamp)
+        out.write(self._place.text)
+        if execution.order_at <= APART:
+            self.read(result.orders, APART - execution.order_at)
+            self.order(_ORDER_MEMBER)
+            self.read(result.events, execution.first)
+        else:
+            self.read(result.events, execution.order_at)
+            if execution.order_at == NONE:
+                out.write(b',"order":null')
+            else:
+                self.order(_ORDER_MEMBER)
+            self.at = execution.first
+        out.write(b',"events":[')
+        while self.at < execution.end:
+            if self.at > execution.first:
+                out.append(44)
+            self.event()
+        out.append(93)
+        if not execution.accepted:
+            out.write(self._reason)
+        if self.is_duplicate:
+            out.write(b',"duplicate":true')
+        out.append(125)
+
+    def order(self, opening: bytes) -> None:
+        """The next order, in an object of its own. `opening` ends with its brace."""
         self._read_order()
         out = self.out
-        out.append(123)
+        out.write(opening)
         out.write(self._order_name)
         out.write(self._order_symbol)
         out.write(self._order_terms)
+        out.write(self._order_amounts)
         out.append(125)
 
     def _read_order(self) -> None:
         """Makes the JSON of the next order, unless it is that of the last one."""
         if self.at != self._order_at:
-            out = self._order_out
+            out, raw = self._scratch, self.raw
             self._order_at = self.at
             length = self._length()
             out.truncate(0)
@@ -379,25 +356,24 @@ class EventText:
             self._copy_text(out)
             self._order_name = out.getvalue()
             self._read_symbol()
-            self._order_symbol = self._symbol_text
-            # Together they repeat less often.
-            self._order_terms = self._kept(_SIDE_AT, _QUANTITY_AT) + self._kept(_QUANTITY_AT, length)
+            self._order_symbol = self._symbol.text
+            # Eight bytes choose the slot of a piece: those that end with the price, and those that begin after it.
+            end = after_fields(raw, self.at + _PRICE_AT - _SIDE_AT, 1)
+            self._order_terms = self._piece(_SIDE_AT, _PRICE_AT + 1, read_i64_le(raw, end - 8) % _SLOTS + raw[self.at])
+            self._order_amounts = self._piece(_PRICE_AT + 1, length, read_i64_le(raw, end) % _SLOTS)
             self._order_end = self.at
         self.at = self._order_end
 
-    def _kept(self, first: i64, end: i64) -> bytes:
+    def _piece(self, first: i64, end: i64, slot: i64) -> bytes:
         """The fields of an order from `first` to before `end`: numbers and words, which often come again."""
-        raw, begin = self.raw, self.at
-        at = after_fields(raw, begin, end - first)
-        raw_fields = raw[begin:at]
-        text = self._known.get(raw_fields)
-        if text is None:
-            if len(self._known) == _MOST_KNOWN:
-                self._known.clear()
-            self._order_out.truncate(0)
-            self._fields(self._order_out, _ORDER, first, end)
-            text = self._known[raw_fields] = self._order_out.getvalue()
-        self.at = at
+        begin, piece = self.at, self._pieces[slot]
+        if piece.count == end - first and piece.stands_at(self.raw, begin):
+            self.at = begin + piece.size
+            return piece.text
+        self._scratch.truncate(0)
+        self._fields(self._scratch, _ORDER, first, end)
+        text = self._scratch.getvalue()
+        self._pieces[slot] = Piece(self.raw[begin : self.at], end - first, text)
         return text
 
     def record(self, shape: Shape) -> None:
@@ -460,13 +436,14 @@ class EventText:
         if kind == SYMBOL:
             self._read_symbol()
             if self._names_symbol:
-                out.write(self._symbol_text)
+                out.write(self._symbol.text)
         elif kind == INLINE:
             if shape.second is _ORDER:
                 self._read_order()
                 out.append(44)
                 out.write(self._order_name)
                 out.write(self._order_terms)
+                out.write(self._order_amounts)
             else:
                 assert shape.second is not None
                 self.record(shape.second)
@@ -528,37 +505,44 @@ class EventText:
                 self.at += 3  # `spend` stands in place of the quantity [0, 0].
                 first += 1
         self._fields(out, COMMAND_SHAPES[number], first, length - 1)
-        reason = self._text()
-        detail = ""
-        if self.raw[self.at] == NIL:
-            self.at += 1
-        else:
-            detail = self._text().decode()
-        if number and reason in _TIMES_PASSED:
-            detail = words_of_lateness(reason.decode(), detail, self._time, self._not_after)
-        self.refusal = b',"reason":"' + reason + b'"'
-        if detail:
-            self.refusal += b',"detail":' + _encode_json(detail)
+        self._read_reason(is_command=number != 0)
         out.write(b',"status":"rejected"')
-        out.write(self.refusal)
-        if self.raw[self.at] == NIL:
-            self.at += 1
-        else:
-            out.write(b',"order":')
-            self.order()
+        out.write(self._reason)
+        if self._has_value():
+            self.order(_ORDER_MEMBER)
         self.is_duplicate = self.raw[self.at] == TRUE
         self.at += 1
         if self.is_duplicate:
             out.write(_DUPLICATE)
             out.write(b"true")
 
+    def _read_reason(self, *, is_command: bool) -> None:
+        """The reason of a refusal, and its detail."""
+        end = after_fields(self.raw, self.at, 2)
+        raw = self.raw[self.at : end]
+        text = _REASONS.get(raw)
+        if text is None:
+            reason = self._text()
+            detail = self._text().decode() if self._has_value() else ""
+            is_late = reason in _TIMES_PASSED
+            if is_late and is_command:
+                detail = words_of_lateness(reason.decode(), detail, self._time, self._not_after)
+            text = b',"reason":"' + reason + b'"' + (b',"detail":' + _encode_json(detail) if detail else b"")
+            if not is_late and len(_REASONS) < _MOST_REASONS:
+                _REASONS[raw] = text
+        self.at = end
+        self._reason = text
+
 
 _ORDER: Final = SHAPES[OrderState]
 _SIDE_AT: Final = OrderState.__struct_fields__.index("side")
-_QUANTITY_AT: Final = OrderState.__struct_fields__.index("quantity")
-_KNOWN: Final[dict[bytes, dict[bytes, bytes]]] = {}
-"""See `EventText._known`. By the decimals."""
-_MOST_KNOWN: Final = 10_000
+_PRICE_AT: Final = OrderState.__struct_fields__.index("price")
+_ORDER_MEMBER: Final = b',"order":{'
+_PIECES: Final[dict[bytes, list[Piece]]] = {}
+"""By the decimals of their numbers."""
+_REASONS: Final[dict[bytes, bytes]] = {}
+"""The JSON of reasons with their details, by their bytes."""
+_MOST_REASONS: Final = 1_000
 _REFUSAL: Final = SHAPES[Rejection]
 _DUPLICATE: Final = b',"duplicate":'
 _SPEND_AT: Final = NewOrder._fields.index("quantity")
@@ -567,11 +551,10 @@ _WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
 _TIMES_PASSED: Final = (Reason.EXPIRED.value.encode(), Reason.SUBMISSION_EXPIRED.value.encode())
 
 
-def escaped(text: bytes) -> bytes:
-    """Printable ASCII for JSON."""
-    if 34 in text or 92 in text:
-        return text.replace(b"\\", b"\\\\").replace(b'"', b'\\"')
-    return text
+def _pieces_for(decimals: bytes) -> list[Piece]:
+    if decimals not in _PIECES:
+        _PIECES[decimals] = [NO_PIECE] * (_SLOTS + SELL)
+    return _PIECES[decimals]
 
 
 def words_of_lateness(reason: str, detail: str, log_time: int, not_after: int) -> str:
@@ -595,12 +578,17 @@ One is enough as long as no two threads write at the same time. The others keep 
 """
 
 
-def _begin(instruments: Mapping[str, Instrument], raw: bytes) -> EventText:
+def _spare() -> EventText:
     try:
-        text = _SPARE.pop()
+        return _SPARE.pop()
     except IndexError:
-        text = EventText()
-    text.begin(instruments)
+        return EventText()
+
+
+def _begin(instruments: Mapping[str, Instrument], raw: bytes) -> EventText:
+    text = _spare()
+    text.own_out.truncate(0)
+    text.begin(text.own_out, instruments)
     text.read(raw, 0)
     return text
 
@@ -621,7 +609,7 @@ def event_text(raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
 def order_text(raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
     """An order as JSON, from the bytes of an OrderState. O(1)."""
     text = _begin(instruments, raw)
-    text.order()
+    text.order(b"{")
     return _end(text)
 
 
@@ -643,41 +631,15 @@ def report_bytes(
     origin: str, origin_sequence: int, execution: Execution, instruments: Mapping[str, Instrument]
 ) -> bytes:
     """The report of a submission that was executed, as JSON in UTF-8. O(events)."""
-    execution = execution.as_bytes()
-    told = execution.told
-    assert told is not None
-    text = _begin(instruments, told.events)
-    out = text.out
-    if origin != text.origin:
-        text.origin = origin
-        text.origin_text = b'"origin":"%b","origin_sequence":' % origin.encode()
-    out.write(b'{"status":"accepted",' if execution.accepted else b'{"status":"rejected",')
-    out.write(text.origin_text)
-    write_whole(out, origin_sequence)
-    text.write_place(execution.log_index, execution.timestamp)
-    if execution.order_first == NONE:
-        out.write(b',"order":null')
-    else:
-        out.write(b',"order":')
-        if execution.is_order_apart:
-            text.read(told.orders, execution.order_first)
-            text.order()
-            text.read(told.events, 0)
-        else:
-            text.at = execution.order_first
-            text.order()
-    out.write(b',"events":[')
-    text.at = execution.first
-    count = execution.event_count
-    while count > 0:
-        text.event()
-        count -= 1
-        if count > 0:
-            out.append(44)
-    out.append(93)
-    if not execution.accepted:
-        out.write(text.refusal)
-    if text.is_duplicate:
-        out.write(b',"duplicate":true')
-    out.append(125)
+    text = _begin(instruments, b"")
+    text.report(origin, origin_sequence, execution.as_bytes())
     return _end(text)
+
+
+def write_report(out: BytesWriter, execution: Execution, instruments: Mapping[str, Instrument]) -> None:
+    """Like `report_bytes`, at the end of `out`."""
+    text = _spare()
+    text.begin(out, instruments)
+    text.report(execution.origin, execution.sequence, execution.as_bytes())
+    text.out = text.own_out
+    _SPARE.append(text)

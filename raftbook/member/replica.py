@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from operator import attrgetter
-from typing import Final, Protocol
+from typing import Protocol
 
 from raftbook.intake import Intake
 from raftbook.replication.membership import Voters
 from raftbook.replication.ordered_log import ReplicatedState
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NO_ORIGIN
-
-_ORIGIN: Final = attrgetter("origin")
 
 
 class ReplicaObserver(Protocol):
     """Who is told what the log does to the state."""
 
-    def executed(self, executions: list[Execution], watermarks: Mapping[str, int]) -> None:
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
         """An entry has been applied; `watermarks` are the state's, the last executed sequence of each origin.
 
-        Among the executions may be such of NO_ORIGIN, for which nobody waits.
+        The result may have executions of NO_ORIGIN, for which nobody waits.
         """
 
     def applied(self, index: int) -> None:
@@ -50,12 +47,12 @@ class Replica:
         self._advance_intake()
 
     def apply(self, index: int, entry: bytes) -> None:
-        executions = self.state.apply(index, entry)
+        result = self.state.apply(index, entry)
         watermarks = self.state.exchange.watermarks
-        for origin in dict.fromkeys(map(_ORIGIN, executions)):
-            if origin != NO_ORIGIN:
-                self._intake.advance(origin, watermarks[origin])
-        self._observer.executed(executions, watermarks)
+        for run in result.runs:
+            if run.origin != NO_ORIGIN:
+                self._intake.advance(run.origin, watermarks[run.origin])
+        self._observer.executed(result, watermarks)
         self._observer.applied(index)
 
     def advance(self, index: int, voters: Voters | None) -> None:

@@ -15,7 +15,7 @@ from raftbook.node.publisher import Report
 from raftbook.replication.raft_node import RaftNode
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.events import Rejection
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NO_ORIGIN
 
 _log = get_logger()
@@ -101,16 +101,16 @@ def _is_news(told_s: float | None, now_s: float) -> bool:
     return told_s is None or abs(now_s - told_s) >= max(TOLERANCE_S, abs(told_s) / 2)
 
 
-def log_refused_configuration(executions: Sequence[Execution]) -> None:
+def log_refused_configuration(result: EntryResult) -> None:
     """A cluster that is founded while a peer runs an earlier release does not know money. To be told of each entry."""
-    if not executions or executions[0].origin != CONFIGURATION_ORIGIN:
+    if not result.runs or result.runs[0].origin != CONFIGURATION_ORIGIN:
         return
-    refused = [event for execution in executions for event in execution.events if isinstance(event, Rejection)]
+    refused = [event for execution in result for event in execution.events if isinstance(event, Rejection)]
     if refused:
         _log.warning(
             "the new cluster refused a part of its configuration, since a node ran an earlier release",
             refused=len(refused),
-            log_index=executions[0].log_index,
+            log_index=result.log_index,
             reason=refused[0].detail or refused[0].reason.value,
             fix="install this release on all nodes, and run `raftbook cluster upgrade`; then add what is missing with "
             "`raftbook asset add`, `raftbook instrument add` and `raftbook deposit`",
@@ -147,10 +147,10 @@ def log_answered(reports: Sequence[Report], took_s: float) -> None:
             _log.debug("submission answered", submission=submission, status=status, took_ms=took_ms)
 
 
-def log_executed(executions: Sequence[Execution]) -> None:
+def log_executed(result: EntryResult) -> None:
     if not _is_wanted(logging.DEBUG):
         return
-    for execution in executions:
+    for execution in result:
         if execution.origin != NO_ORIGIN:
             reasons = [event.reason.value for event in execution.events if isinstance(event, Rejection)]
             _log.debug(

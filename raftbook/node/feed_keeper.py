@@ -11,13 +11,13 @@ turn.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 from raftbook.feed import Feed
 from raftbook.feed.symbol_feed import SymbolFeed
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import EntryResult
 
 MOST_WAITING: Final = 256
 """So many executions may wait to be folded; that takes 2 to 4 ms."""
@@ -35,9 +35,9 @@ class FeedKeeper:
         machine = state()
         self._feed = Feed(machine.exchange, machine.index, events_kept=events_kept)
         self._prepared: tuple[StateMachine, dict[str, SymbolFeed]] | None = None
-        self._waiting: list[tuple[int, Sequence[Execution]]] = []
+        self._waiting: list[tuple[int, EntryResult | None]] = []
         self._waiting_count = 0
-        self._executed: Sequence[Execution] = ()
+        self._executed: EntryResult | None = None
         self._listeners: list[Callable[[], None]] = []
         self._is_scheduled = False
 
@@ -53,13 +53,13 @@ class FeedKeeper:
 
     # What the log tells.
 
-    def executed(self, executions: Sequence[Execution]) -> None:
-        self._executed = executions
+    def executed(self, result: EntryResult) -> None:
+        self._executed = result
+        self._waiting_count += len(result)
 
     def applied(self, index: int) -> None:
         self._waiting.append((index, self._executed))
-        self._waiting_count += len(self._executed)
-        self._executed = ()
+        self._executed = None
         if self._waiting_count > MOST_WAITING:
             self._catch_up()
         if self._prepared is not None and self._prepared[0].index <= index:
@@ -96,8 +96,8 @@ class FeedKeeper:
     def _catch_up(self) -> None:
         waiting, self._waiting = self._waiting, []
         self._waiting_count = 0
-        for index, executions in waiting:
-            if executions:
-                self._feed.apply(index, executions)
-            else:
+        for index, result in waiting:
+            if result is None:
                 self._feed.advance(index)
+            else:
+                self._feed.apply(result)

@@ -12,7 +12,7 @@ import socket
 import subprocess
 import sys
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -41,8 +41,7 @@ from raftbook.history.messages import (
 from raftbook.history.questions import Items, Question
 from raftbook.node.logs import traceback_of
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.execution import Told as EntryResult
+from raftbook.vocabulary.execution import EntryResult
 
 _log = get_logger()
 _AnswerT = TypeVar("_AnswerT")
@@ -107,11 +106,9 @@ class HistoryKeeper:
 
     # What the log tells.
 
-    def executed(self, executions: Sequence[Execution]) -> None:
+    def executed(self, result: EntryResult) -> None:
         """An entry is applied. O(1)."""
-        if executions:
-            result = executions[0].told
-            assert result is not None, "executions come from an exchange"
+        if result.runs:
             self._results.append(result)
             self._size_bytes += len(result.events)
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
 
 from raftbook.errors import NotHeldError, NotReadyError
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Execution
 from raftbook.vocabulary.types import NO_ORIGIN
 
 
@@ -42,12 +42,17 @@ def _give_up(future: asyncio.Future[list[Report] | None]) -> None:
         future.set_result(None)
 
 
+def _reports_of(result: EntryResult, run: ExecutedRun, first: int, end: int) -> list[Report]:
+    """Of the run's executions from `first` to before `end`."""
+    return [Report(run.origin, run.first_sequence + at, result.execution(run, at)) for at in range(first, end)]
+
+
 class Publisher:
     """Takes executions in as the log is applied, and wakes whoever waits for them. O(log waiters) an entry."""
 
     def __init__(self, reports_kept: int) -> None:
         self._reports_kept = reports_kept
-        self._runs: dict[str, deque[list[Execution]]] = {}
+        self._runs: dict[str, deque[tuple[EntryResult, ExecutedRun]]] = {}
         """By origin: executions with consecutive sequences, the newest last."""
         self._origins: deque[str] = deque()
         """Whose run is the oldest, and so on."""
@@ -59,23 +64,20 @@ class Publisher:
 
     # What the log tells.
 
-    def executed(self, executions: list[Execution], watermarks: Mapping[str, int]) -> None:
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
         """See ReplicaObserver. What the entry did by itself (NO_ORIGIN) answers nobody."""
-        first, count = 0, len(executions)
-        while first < count:
-            origin, end = executions[first].origin, first + 1
-            while end < count and executions[end].origin == origin:
-                end += 1
+        for run in result.runs:
+            origin = run.origin
             if origin != NO_ORIGIN:
-                run = executions[first:end]
-                self._runs.setdefault(origin, deque()).append(run)
+                if origin not in self._runs:
+                    self._runs[origin] = deque()
+                self._runs[origin].append((result, run))
                 self._origins.append(origin)
-                self._held_count += len(run)
+                self._held_count += run.count
                 if origin in self._listeners:
-                    self._tell(origin, [Report(origin, execution.sequence, execution) for execution in run])
-            first = end
+                    self._tell(origin, _reports_of(result, run, 0, run.count))
         self._wake_submitters(watermarks)
-        while self._origins and self._held_count - len(self._runs[self._origins[0]][0]) >= self._reports_kept:
+        while self._origins and self._held_count - self._runs[self._origins[0]][0][1].count >= self._reports_kept:
             self._forget_oldest_run()
 
     def applied(self, index: int) -> None:
@@ -110,7 +112,7 @@ class Publisher:
     def _forget_oldest_run(self) -> None:
         origin = self._origins.popleft()
         runs = self._runs[origin]
-        self._held_count -= len(runs.popleft())
+        self._held_count -= runs.popleft()[1].count
         if not runs:
             del self._runs[origin]
 
@@ -159,14 +161,17 @@ class Publisher:
 
         O(count, later runs of the origin): whoever asks mostly asks for the latest.
         """
-        executions: list[Execution | None] = [None] * count
-        for run in reversed(self._runs.get(origin, ())):
-            place = run[0].sequence - first_sequence  # Of the run's first, among those that are asked for.
-            if place + len(run) <= 0:
+        reports: list[Report | None] = [None] * count
+        for result, run in reversed(self._runs.get(origin, ())):
+            sequence: int = run.first_sequence  # Compiled, a sum with an i64 is one too, and may overflow.
+            size: int = run.count
+            place = sequence - first_sequence  # Of the run's first, among those that are asked for.
+            if place + size <= 0:
                 break
             if place < count:
-                executions[max(0, place) : place + len(run)] = run[max(0, -place) : count - place]
-        return [Report(origin, first_sequence + at, execution) for at, execution in enumerate(executions)]
+                held = _reports_of(result, run, max(0, -place), min(size, count - place))
+                reports[max(0, place) : place + size] = held
+        return [report or Report(origin, first_sequence + at, None) for at, report in enumerate(reports)]
 
     def listen(
         self, origin: str, first_sequence: int, count: int, listener: Callable[[Sequence[Report]], None]

@@ -77,7 +77,7 @@ from raftbook.replication.transport import TcpPeerTransport
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, Tick
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.records import NodeRecord
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -499,13 +499,13 @@ class NodeService:
 
     # What the log does to the state (ReplicaObserver).
 
-    def executed(self, executions: list[Execution], watermarks: Mapping[str, int]) -> None:
-        self._publisher.executed(executions, watermarks)
-        self._measurements.entry_submissions.observe(len(executions))
-        log_executed(executions)
-        log_refused_configuration(executions)
-        self._feed_keeper.executed(executions)
-        self.history.executed(executions)
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
+        self._publisher.executed(result, watermarks)
+        self._measurements.entry_submissions.observe(len(result))
+        log_executed(result)
+        log_refused_configuration(result)
+        self._feed_keeper.executed(result)
+        self.history.executed(result)
 
     def applied(self, index: int) -> None:
         self._publisher.applied(index)

@@ -104,7 +104,7 @@ class Replay:
                 self.state.advance(entry.log_index, entry.voters)
                 executions: list[Execution] = []
             else:
-                executions = self.state.apply(entry.log_index, payload)
+                executions = list(self.state.apply(entry.log_index, payload))
             self.command_count += sum(execution.origin != NO_ORIGIN for execution in executions)
             yield entry, executions
         assert self.state.index == self.end_index

@@ -41,7 +41,7 @@ from raftbook.simulation.pasts import Pasts
 from raftbook.simulation.replay import Decided, InvariantError, replay, require
 from raftbook.vocabulary import encode_command, split_entry
 from raftbook.vocabulary.commands import RaiseLevel
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import NEWEST_LEVEL, NO_ORIGIN
 
 if TYPE_CHECKING:
@@ -246,15 +246,15 @@ class Invariants:
                     is_known = self._taken.get((run.origin, sequence)) == raw
                 require(is_known, f"{run.origin}/{sequence} at {index} is not what anybody submitted")
 
-    def entry_applied(self, node: SimulatedNode, index: int, executions: Sequence[Execution]) -> None:
+    def entry_applied(self, node: SimulatedNode, index: int, result: EntryResult) -> None:
         """After it was applied."""
         if node.node_id in self.tainted:
             return
         self._check_digest(node, index)
         self._check_log_time(node)
         check_money(node.state.exchange)
-        self.pasts.entry_applied(node, index)
-        for execution in executions:
+        self.pasts.entry_applied(node, result)
+        for execution in result:
             if execution.origin != NO_ORIGIN:
                 dot = (execution.origin, execution.sequence)
                 first = self.executed.setdefault(dot, index)

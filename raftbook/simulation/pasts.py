@@ -13,6 +13,7 @@ from raftbook.history.store import Store, decompress
 
 if TYPE_CHECKING:
     from raftbook.simulation.node import SimulatedNode
+    from raftbook.vocabulary.execution import EntryResult
 
 _QUESTIONS: Final[tuple[Question, ...]] = (
     *(Find(what, 100_000) for what in ("trades", "fills", "orders", "transfers")),
@@ -36,17 +37,14 @@ class Pasts:
         """By a start or a snapshot. What led to it is not told."""
         self._told[node_id] = index
 
-    def entry_applied(self, node: SimulatedNode, index: int) -> None:
+    def entry_applied(self, node: SimulatedNode, result: EntryResult) -> None:
+        index = result.log_index
         store, after = self._stores[node.node_id], self._told.get(node.node_id, 0)
         self._told[node.node_id] = index
         while store.index < after:
             self._supply(store, after)
         if index > store.index:
-            exchange = node.state.exchange
-            told = exchange.told
-            is_entry = exchange.log_index == index  # Not a list of voters.
-            items = items_of(told.events, told.event_count, told.filled, told.filled_count) if is_entry else []
-            store.add(index, items)
+            store.add(index, items_of(result.events, result.event_count, result.filled, result.filled_count))
             store.pack()
 
     def _supply(self, store: Store, up_to: int) -> None:

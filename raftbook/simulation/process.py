@@ -23,7 +23,7 @@ from raftbook.simulation.network import SimulatedNetwork
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import RaiseLevel
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ class WatchedReplica:
 
     _node: SimulatedNode
     _replica: StateReplica = field(init=False)
-    _executions: list[Execution] = field(default_factory=list)
+    _result: EntryResult = field(init=False)
     """Of the entry that was applied last."""
 
     def around(self, replica: StateReplica) -> Self:
@@ -81,11 +81,10 @@ class WatchedReplica:
             copy = StateMachine.from_snapshot(node.state.to_snapshot())
             copy.apply(index, entry)
             check_level(node, copy)
-        self._executions = []
         node.replica_apply(self._replica, index, entry)
         node.applied.append((index, entry))
-        node.checks.entry_applied(node, index, self._executions)
-        for execution in self._executions:
+        node.checks.entry_applied(node, index, self._result)
+        for execution in self._result:
             answer = node.waiting.pop((execution.origin, execution.sequence), None)
             if answer is not None:
                 answer(execution)
@@ -94,7 +93,7 @@ class WatchedReplica:
         node = self._node
         node.checks.entry_comes(node, index, None)
         self._replica.advance(index, voters)
-        node.checks.entry_applied(node, index, [])
+        node.checks.entry_applied(node, index, EntryResult(index, node.state.exchange.time))
 
     def decode(self, body: bytes) -> ReplicatedState:
         return self._replica.decode(body)
@@ -106,8 +105,8 @@ class WatchedReplica:
 
     # What the replica tells.
 
-    def executed(self, executions: list[Execution], watermarks: Mapping[str, int]) -> None:  # noqa: ARG002
-        self._executions = executions
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:  # noqa: ARG002
+        self._result = result
 
     def applied(self, index: int) -> None:
         pass

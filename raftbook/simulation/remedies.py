@@ -283,8 +283,8 @@ def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_en
 def _another_order(_: Any, state: Any, request: Request, _known: Any) -> Any:
     """A repeated order is one more order."""
     request.client_order_id += b"-again"
-    account = request.known_account
-    request.known_order = None if account is None else account.open_orders.get(request.client_order_id)
+    name, registry = request.client_order_id, state.registry
+    request.known_order = registry.find(request.account, name.decode()) or registry.closed.find(request.account, name)
     return orders.new_order(state, request)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import IO, TYPE_CHECKING, Any, Final, NoReturn, cast
 
 import cbor2
-from librt.strings import BytesWriter, read_i16_be, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
+from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i64
 
 from raftbook.vocabulary.turns import let_others_run
@@ -25,6 +25,11 @@ NEGATIVE: Final = 0x20
 BYTES: Final = 0x40
 TEXT: Final = 0x60
 ARRAY: Final = 0x80
+
+HEAD_SIZES: Final = bytes([1] * 24 + [2, 3, 5, 9] + [1] * 4) * 8
+"""The size of the head of an item, by its first byte."""
+SHORT_TEXT_SIZES: Final = bytes([0] * TEXT + [*range(1, 25)]).ljust(256, b"\0")
+"""The size of a text of less than 24 bytes with its head, by its first byte. It is 0 for all other items."""
 
 
 def write_head(out: BytesWriter, major_type: int, value: i64) -> None:
@@ -159,27 +164,38 @@ class _InPieces:
         return self._position
 
 
-def end_of_string(raw: bytes, at: i64, major_type: i64) -> i64:
-    """Where the text, or the bytes, that begin at `at` end. Raises ValueError if there are none, or if their head could
-    be shorter.
-    """
-    size: i64 = raw[at] - major_type
-    if 0 <= size < 24:
-        return at + 1 + size
-    if size == 24:
-        size = raw[at + 1]
-        if size >= 24:
-            return at + 2 + size
-    elif size == 25:
-        size = raw[at + 1] << 8 | raw[at + 2]
-        if size >= 0x100:
-            return at + 3 + size
-    elif size == 26:
+def head_at(raw: bytes, at: i64, major_type: i64) -> i64:
+    """The number in the head that begins there. Raises ValueError if it has another type, or could be shorter."""
+    value: i64 = raw[at] - major_type
+    if value < 24:
+        if value >= 0:
+            return value
+    elif value == 24:
+        value = raw[at + 1]
+        if value >= 24:
+            return value
+    elif value == 25:
+        value = raw[at + 1] << 8 | raw[at + 2]
+        if value >= 0x100:
+            return value
+    elif value == 26:
         four_bytes: int = read_i32_be(raw, at + 1)
-        size = four_bytes
-        if size >= 0x1_0000:
-            return at + 5 + size
-    raise ValueError("no text, or not in its shortest form")
+        value = four_bytes & 0xFFFF_FFFF
+        if value >= 0x1_0000:
+            return value
+    elif value == 27:
+        value = read_i64_be(raw, at + 1)
+        if value >= 0x1_0000_0000:
+            return value
+    raise ValueError("an item of another type, or not in its shortest form")
+
+
+def size_of_string(raw: bytes, at: i64, major_type: i64) -> i64:
+    """Of the text, or the bytes, that begin at `at`, with the head. Raises as `head_at`, or IndexError."""
+    size = head_at(raw, at, major_type)
+    if size > len(raw):  # Compiled, a sum could overflow.
+        raise IndexError("it is cut short")
+    return HEAD_SIZES[raw[at]] + size
 
 
 class CborReader:
@@ -201,33 +217,9 @@ class CborReader:
 
     def head(self, major_type: i64) -> i64:
         """The number in the head of an item of this type: an integer itself, or the length of what follows."""
-        raw, at = self.raw, self.at
-        value: i64 = raw[at] - major_type
-        least: i64 = 24
-        if 0 <= value < 24:
-            self.at = at + 1
-            return value
-        if value == 24:
-            value = raw[at + 1]
-            self.at = at + 2
-        elif value == 26:
-            four_bytes: int = read_i32_be(raw, at + 1)
-            value = four_bytes & 0xFFFF_FFFF
-            least = 0x1_0000
-            self.at = at + 5
-        elif value == 27:
-            value = read_i64_be(raw, at + 1)
-            least = 0x1_0000_0000
-            self.at = at + 9
-        elif value == 25:
-            two_bytes: int = read_i16_be(raw, at + 1)
-            value = two_bytes & 0xFFFF
-            least = 0x100
-            self.at = at + 3
-        else:
-            value = -1
-        if value < least:
-            raise ValueError("an item of another type, or not in its shortest form")
+        at = self.at
+        value = head_at(self.raw, at, major_type)
+        self.at = at + HEAD_SIZES[self.raw[at]]
         return value
 
     def integer(self) -> i64:

@@ -6,10 +6,9 @@ entry   [1, timestamp, [[origin, first_sequence, [h'command', …]], …]]
 from __future__ import annotations
 
 import re
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
-from raftbook.vocabulary.cbor import ARRAY, BYTES, UNSIGNED, CborReader, encode_item, end_of_string
+from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, UNSIGNED, CborReader, encode_item, size_of_string
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER
@@ -42,94 +41,63 @@ def encode_entry(timestamp: int, runs: Sequence[RawRun]) -> bytes:
 
 
 @final
-class EntryReader(CborReader):
-    """Reads an entry in place: its runs, and the commands of the current run.
+class RunPlaces:
+    """A run in an entry. Its first command begins at `begin`, and each next one where the one before ends."""
 
-    Call `is_valid` first. `begin` and `end` are the place of the command that `next_command` has found.
-    """
+    __slots__ = ("begin", "ends", "first_sequence", "origin")
 
-    __slots__ = (
-        "_commands_left",
-        "_runs_left",
-        "begin",
-        "command_count",
-        "end",
-        "first_sequence",
-        "origin",
-        "timestamp",
-    )
-
-    def __init__(self, raw: bytes) -> None:
-        super().__init__(raw, 0)
-        self._runs_left: i64 = 0
-        self._commands_left: i64 = 0
-        self.timestamp: i64 = 0
-        self.origin = ""
-        self.first_sequence: i64 = 0
-        self.command_count: i64 = 0
-        self.begin: i64 = 0
-        self.end: i64 = 0
-
-    def is_valid(self) -> bool:
-        """Whether the bytes are exactly one entry. Never raises. O(commands)."""
-        try:
-            self._begin()
-            while self.next_run():
-                if not 1 <= self.first_sequence <= MAX_INTEGER - self.command_count:
-                    return False
-                self.skip_commands(self.command_count)
-            if self.at != len(self.raw):
-                return False
-            self._begin()
-        except (IndexError, ValueError):
-            return False
-        return True
-
-    def _begin(self) -> None:
-        if self.raw[0] != 0x83 or self.raw[1] != ENTRY_VERSION:
-            raise ValueError("not an entry of this version")
-        self.at = 2
-        self.timestamp = self.head(UNSIGNED)
-        self._runs_left = self.head(ARRAY)
-
-    def next_run(self) -> bool:
-        """Go on to the next run, if there is one."""
-        if self._runs_left == 0:
-            return False
-        self._runs_left -= 1
-        if self.head(ARRAY) != 3:
-            raise ValueError("a run is an array of three")
-        self.origin = _origin(self.text_bytes())
-        self.first_sequence = self.head(UNSIGNED)
-        self.command_count = self._commands_left = self.head(ARRAY)
-        return True
-
-    def next_command(self) -> bool:
-        """Go on to the next command of the run, if there is one."""
-        if self._commands_left == 0:
-            return False
-        self._commands_left -= 1
-        size = self.head(BYTES)
-        self.begin = self.at
-        self.end = self.at = self.begin + size
-        return True
-
-    def skip_commands(self, count: i64) -> None:
-        self._commands_left -= count
-        raw, at = self.raw, self.at
-        while count > 0:
-            count -= 1
-            at = end_of_string(raw, at, BYTES)
-        self.at = at
+    def __init__(self, origin: str, first_sequence: i64, begin: i64, ends: list[int]) -> None:
+        self.origin = origin
+        self.first_sequence = first_sequence
+        self.begin = begin
+        self.ends = ends
 
 
-@lru_cache(maxsize=4096)
-def _origin(item: bytes) -> str:
-    """Cached, since every entry has the same few origins. Raises ValueError (UnicodeDecodeError is one)."""
-    origin = item.decode("ascii")
-    if ORIGIN_PATTERN.fullmatch(origin) is None:
-        raise ValueError("not an origin")
-    return origin
+@final
+class EntryPlaces:
+    __slots__ = ("runs", "timestamp")
+
+    def __init__(self, timestamp: i64, runs: list[RunPlaces]) -> None:
+        self.timestamp = timestamp
+        self.runs = runs
+
+
+def read_entry(raw: bytes) -> EntryPlaces | None:
+    """Where the commands stand; None if the bytes are not exactly one entry. Never raises. O(commands)."""
+    reader = CborReader(raw, 0)
+    try:
+        if reader.head(ARRAY) != 3 or reader.head(UNSIGNED) != ENTRY_VERSION:
+            return None
+        entry = EntryPlaces(reader.head(UNSIGNED), [])
+        for _ in range(reader.head(ARRAY)):
+            entry.runs.append(_read_run(reader))
+    except (IndexError, ValueError):
+        return None
+    return entry if reader.at == len(raw) else None
+
+
+def _read_run(reader: CborReader) -> RunPlaces:
+    if reader.head(ARRAY) != 3:
+        raise ValueError("a run is an array of three")
+    origin = reader.text_bytes().decode("ascii")
+    first_sequence, count = reader.head(UNSIGNED), reader.head(ARRAY)
+    if ORIGIN_PATTERN.fullmatch(origin) is None or not 1 <= first_sequence <= MAX_INTEGER - count:
+        raise ValueError("not an origin, or sequences that are out of range")
+    raw, at = reader.raw, reader.at
+    run = RunPlaces(origin, first_sequence, at, [])
+    ends = run.ends
+    while count > 0:
+        count -= 1
+        first: i64 = raw[at] - BYTES
+        if first == 24 and raw[at + 1] >= 24:
+            at += 2 + raw[at + 1]
+        elif 0 <= first < 24:
+            at += 1 + first
+        else:
+            at += size_of_string(raw, at, BYTES)
+        ends.append(at)
+    reader.at = at
+    return run
 
 
 def split_entry(raw: bytes) -> tuple[int, tuple[RawRun, ...]] | None:
@@ -137,15 +105,14 @@ def split_entry(raw: bytes) -> tuple[int, tuple[RawRun, ...]] | None:
 
     Never raises. O(size).
     """
-    entry = EntryReader(raw)
-    if not entry.is_valid():
+    entry = read_entry(raw)
+    if entry is None:
         return None
     runs: list[RawRun] = []
-    while entry.next_run():
-        raw_commands: list[bytes] = []
-        while entry.next_command():
-            raw_commands.append(raw[entry.begin : entry.end])
-        runs.append(RawRun(entry.origin, entry.first_sequence, tuple(raw_commands)))
+    for run in entry.runs:
+        places = zip([run.begin, *run.ends], run.ends, strict=False)
+        commands = [raw[at + HEAD_SIZES[raw[at]] : end] for at, end in places]
+        runs.append(RawRun(run.origin, run.first_sequence, tuple(commands)))
     return entry.timestamp, tuple(runs)
 
 

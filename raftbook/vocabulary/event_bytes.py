@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 
-from raftbook.vocabulary.cbor import ARRAY, CborReader
+from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, NEGATIVE, NULL, TEXT, UNSIGNED, head_at, size_of_string
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import field_count
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, field_counts
@@ -103,49 +103,55 @@ def write_array_head(out: BytesWriter, length: i64) -> None:
         write_i32_be(out, wide)
 
 
+def array_head(length: i64) -> bytes:
+    out = BytesWriter()
+    write_array_head(out, length)
+    return out.getvalue()
+
+
 _LEAST_FIELDS: Final = [field_counts(kind, 2)[-1] for kind in COMMAND_CLASSES]
 """How many fields of a refused command an event has at least, by type number. Only the fields that a command got the
 second time or later are left out if they are not set. So the digests of older logs stay the same.
 """
 
 
-def write_refused_command(out: BytesWriter, command: CborReader) -> None:
-    """Write the command that `command` reads next, as `[type number, field, …]`."""
-    length = command.head(ARRAY) - 2
-    command.integer()  # The version.
-    number: int = command.integer()
-    missing = max(0, _LEAST_FIELDS[number] - length)
+def write_refused_command(out: BytesWriter, raw: bytes, at: i64) -> None:
+    """Write the valid command that begins there, as `[type number, field, …]`."""
+    length: i64 = head_at(raw, at, ARRAY) - 2
+    at += HEAD_SIZES[raw[at]] + 1  # After the version.
+    missing = max(0, _LEAST_FIELDS[raw[at]] - length)
     write_array_head(out, 1 + length + missing)
-    out.append(number)
-    while length > 0:
-        length -= 1
-        _copy_item(out, command)
-    while missing > 0:
-        missing -= 1
+    _copy_items(out, raw, at, 1 + length)
+    for _ in range(missing):
         out.append(NIL)
 
 
-def _copy_item(out: BytesWriter, source: CborReader) -> None:
-    kind = source.kind()
-    if source.raw[source.at] == 0x1B:  # 64 bits, in the same form.
-        out.append(0xCF)
-        out.write(source.raw[source.at + 1 : source.at + 9])
-        source.at += 9
-    elif kind == 0:
-        write_integer(out, source.integer())
-    elif kind == 1:
-        out.write(encode_plain(source.integer()))
-    elif kind == 3:
-        write_text_bytes(out, source.text_bytes())
-    elif kind == 4:
-        length = source.head(ARRAY)
-        write_array_head(out, length)
-        while length > 0:
-            length -= 1
-            _copy_item(out, source)
-    else:
-        simple = source.simple()
-        out.append(NIL if simple == 0xF6 else TRUE if simple == 0xF5 else FALSE)
+def _copy_items(out: BytesWriter, raw: bytes, at: i64, count: i64) -> None:
+    """Turn `count` items of CBOR into MessagePack. Each array adds its own items to them."""
+    while count > 0:
+        count -= 1
+        first: int = raw[at]
+        after = at + HEAD_SIZES[first]
+        if first < 24:
+            out.append(first)
+        elif first >= 0xF4:
+            out.append(NIL if first == NULL else first - 0xF4 + FALSE)
+        elif first >= ARRAY:
+            length = head_at(raw, at, ARRAY)
+            write_array_head(out, length)
+            count += length
+        elif first >= TEXT:
+            begin, after = after, at + size_of_string(raw, at, TEXT)
+            write_text_bytes(out, raw[begin:after])
+        elif first == 0x1B:  # 64 bits, in the same form.
+            out.append(0xCF)
+            out.write(raw[at + 1 : after])
+        elif first >= NEGATIVE:
+            assert first < BYTES, "no command has bytes"
+            out.write(encode_plain(-1 - head_at(raw, at, NEGATIVE)))
+        else:
+            write_integer(out, head_at(raw, at, UNSIGNED))
+        at = after
 
 
 def write_malformed(out: BytesWriter, command: Malformed) -> None:
@@ -175,6 +181,21 @@ def field_at(raw: bytes, place: i64, array_at: i64 = 0) -> i64:
     if raw[array_at] == _ARRAY_16:
         return after_fields(raw, array_at + 3, place)
     return after_fields(raw, array_at + 1, place)
+
+
+def end_of_record(raw: bytes, at: i64) -> i64:
+    """Where the array ends that begins at `at`. None of its fields may be an array."""
+    if raw[at] == _ARRAY_16:
+        return after_fields(raw, at + 3, raw[at + 1] << 8 | raw[at + 2])
+    return after_fields(raw, at + 1, raw[at] - SHORT_ARRAY)
+
+
+_REFUSALS: Final = bytes([kind is Rejection for kind in EVENT_CLASSES])
+
+
+def is_refusal(raw: bytes, at: i64) -> bool:
+    """Whether the event that begins there is a Rejection."""
+    return raw[at] != _ARRAY_16 and _REFUSALS[raw[at + 1]] == 1
 
 
 def integer_at(raw: bytes, at: i64) -> i64:
@@ -266,9 +287,7 @@ def decode_events(raw: bytes, count: int) -> tuple[Event, ...]:
 
 def split_events(raw: bytes, count: int) -> list[bytes]:
     """The bytes of each event. O(size)."""
-    head = BytesWriter()
-    write_array_head(head, count)
-    return [b"" + event for event in _split(head.getvalue() + raw)]  # `bytes(event)` takes three times as long.
+    return [b"" + event for event in _split(array_head(count) + raw)]  # `bytes(event)` takes three times as long.
 
 
 def kind_of(event: bytes) -> int:

@@ -1,15 +1,25 @@
-"""The result of a submission. Its events are bytes until somebody reads them."""
+"""The results of a log entry and of its submissions. They are bytes until somebody reads them."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+from typing import TYPE_CHECKING, Any, Final, final
 
+from librt.strings import read_i64_le
 from mypy_extensions import mypyc_attr
 
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.event_bytes import decode_events, decode_order, encode_event, encode_plain
+from raftbook.vocabulary.event_bytes import (
+    decode_events,
+    decode_order,
+    encode_event,
+    encode_plain,
+    end_of_record,
+    is_refusal,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from mypy_extensions import i64
 
     from raftbook.vocabulary.events import Event, OrderState
@@ -17,32 +27,103 @@ if TYPE_CHECKING:
 
 _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "order", "events")
 
-
-class Touched(NamedTuple):
-    """A symbol to which events of an entry belong, and the sequences of the first and the last of them."""
-
-    symbol: str
-    first_sequence: int
-    last_sequence: int
+APART: Final = -2
+"""An order at the place `APART - n` begins at byte n of `EntryResult.orders`."""
+_MARK_BYTES: Final = 24
 
 
 @final
-class Told:
-    """The result of a log entry: the bytes of its events, one after the other (event_bytes.py).
+class Touched:
+    """A symbol to which events of an entry belong, and the sequences of the first and the last of them."""
 
-    `orders` has the final states of orders that changed after the last event about them, and `filled` an OrderFilled
-    for each order that traded completely. `touched` lists symbols in the order of their first events.
+    __slots__ = ("first_sequence", "last_sequence", "symbol")
+
+    def __init__(self, symbol: str, first_sequence: i64, last_sequence: i64) -> None:
+        self.symbol = symbol
+        self.first_sequence = first_sequence
+        self.last_sequence = last_sequence
+
+
+@final
+class ExecutedRun:
+    """`count` executions of one origin with consecutive sequences. `place` executions of the entry came before them."""
+
+    __slots__ = ("count", "first_sequence", "origin", "place")
+
+    def __init__(self, origin: str, first_sequence: i64, count: i64, place: i64) -> None:
+        self.origin = origin
+        self.first_sequence = first_sequence
+        self.count = count
+        self.place = place
+
+
+@final
+class EntryResult:
+    """What a log entry led to. It reads like a list of executions, which are made each time they are asked for.
+
+    `events` has the bytes of all events, one after the other (event_bytes.py). `orders` has the final states of orders
+    that changed after the last event about them, and `filled` an OrderFilled for each order that traded completely.
+    `touched` lists symbols in the order of their first events.
+
+    `marks` has three 64-bit integers for each execution: where its events end, how many events the entry has up to
+    there, and the place of its order. That is a byte of `events`, NONE, or APART and below.
     """
 
-    __slots__ = ("event_count", "events", "filled", "filled_count", "orders", "touched")
+    __slots__ = (
+        "event_count",
+        "events",
+        "filled",
+        "filled_count",
+        "log_index",
+        "marks",
+        "orders",
+        "runs",
+        "timestamp",
+        "touched",
+    )
 
-    def __init__(self) -> None:
+    def __init__(self, log_index: i64, timestamp: i64) -> None:
+        self.log_index = log_index
+        self.timestamp = timestamp
         self.events = b""
         self.event_count: i64 = 0
         self.orders = b""
         self.filled = b""
         self.filled_count: i64 = 0
+        self.marks = b""
+        self.runs: list[ExecutedRun] = []
         self.touched: list[Touched] = []
+
+    def __len__(self) -> int:
+        """The number of executions."""
+        return len(self.marks) // _MARK_BYTES
+
+    def __iter__(self) -> Iterator[Execution]:
+        return iter([self.execution(run, number) for run in self.runs for number in range(run.count)])
+
+    def __getitem__(self, place: Any) -> Any:
+        return list(self)[place]
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, (list, EntryResult)) and list(self) == list(other)
+
+    def __hash__(self) -> int:
+        return hash(self.events)
+
+    def execution(self, run: ExecutedRun, number: i64) -> Execution:
+        """The execution of the run that has `number` others before it. O(1)."""
+        marks, at = self.marks, (run.place + number) * _MARK_BYTES
+        execution = Execution(run.origin, run.first_sequence + number, self.log_index, self.timestamp, True, None, None)
+        execution.result = self
+        execution.end = read_i64_le(marks, at)
+        execution.event_count = read_i64_le(marks, at + 8)
+        execution.order_at = read_i64_le(marks, at + 16)
+        if at > 0:
+            execution.first = read_i64_le(marks, at - _MARK_BYTES)
+            execution.event_count -= read_i64_le(marks, at - _MARK_BYTES + 8)
+        # A command is refused before it does anything.
+        execution.accepted = execution.event_count != 1 or not is_refusal(self.events, execution.first)
+        return execution
 
 
 @final
@@ -66,14 +147,12 @@ class Execution:
         "end",
         "event_count",
         "first",
-        "is_order_apart",
         "log_index",
-        "order_end",
-        "order_first",
+        "order_at",
         "origin",
+        "result",
         "sequence",
         "timestamp",
-        "told",
     )
 
     def __init__(
@@ -93,44 +172,43 @@ class Execution:
         self.accepted = accepted
         self._order = order
         self._events = events
-        self.told: Told | None = None
+        self.result: EntryResult | None = None
         """Where the events stand, from `first` to `end`; None if they came as objects."""
         self.first: i64 = 0
         self.end: i64 = 0
         self.event_count: i64 = 0 if events is None else len(events)
-        self.order_first: i64 = NONE
-        self.order_end: i64 = NONE
-        self.is_order_apart = False
-        """Whether the order stands in `told.orders`, and not in `told.events`."""
+        self.order_at: i64 = NONE
+        """The place of the order in `result`."""
 
     @property
     def events(self) -> tuple[Event, ...]:
         """O(events) the first time."""
         if self._events is None:
-            assert self.told is not None
-            self._events = decode_events(self.told.events[self.first : self.end], self.event_count)
+            assert self.result is not None
+            self._events = decode_events(self.result.events[self.first : self.end], self.event_count)
         return self._events
 
     @property
     def order(self) -> OrderState | None:
-        if self._order is None and self.order_first != NONE:
-            assert self.told is not None
-            raw = self.told.orders if self.is_order_apart else self.told.events
-            self._order = decode_order(raw[self.order_first : self.order_end])
+        if self._order is None and self.order_at != NONE:
+            assert self.result is not None
+            raw, at = self.result.events, self.order_at
+            if at <= APART:
+                raw, at = self.result.orders, APART - at
+            self._order = decode_order(raw[at : end_of_record(raw, at)])
         return self._order
 
     def as_bytes(self) -> Execution:
         """The same execution with its events as bytes. O(events) if they are objects."""
-        if self.told is not None:
+        if self.result is not None:
             return self
         execution = self.replaced()
-        told = execution.told = Told()
-        told.events = b"".join([encode_event(event) for event in self.events])
-        execution.end = len(told.events)
+        result = execution.result = EntryResult(self.log_index, self.timestamp)
+        result.events = b"".join([encode_event(event) for event in self.events])
+        execution.end = len(result.events)
         if self.order is not None:
-            told.orders = encode_plain(self.order)
-            execution.is_order_apart = True
-            execution.order_first, execution.order_end = 0, len(told.orders)
+            result.orders = encode_plain(self.order)
+            execution.order_at = APART
         return execution
 
     def replaced(self, **changes: Any) -> Execution:

@@ -79,7 +79,7 @@ def test_an_account_that_has_nothing_left_takes_no_memory():
         exchange.apply(number, Entry(0, (Run("n1.1", number, (ioc(f"a{number}"),)),)))
     registry = exchange.registry
     assert len(registry.orders) == len(registry.closed.by_account) == KEPT_IN_ALL
-    assert len(registry.accounts) == len(registry.accounts_by_bytes) <= IDLE_ACCOUNTS
+    assert len(registry.accounts) <= IDLE_ACCOUNTS
 
 
 def test_a_closed_order_and_its_account_take_less_memory_than_an_open_one():

@@ -49,7 +49,7 @@ def test_exchanges_in_several_threads_share_nothing():
     def events_of(account):
         return executions_of(*(limit(account, f"o{number}", Side.BUY, 100, 1) for number in range(3_000)))[
             0
-        ].told.events
+        ].result.events
 
     interval_s = sys.getswitchinterval()
     sys.setswitchinterval(1e-5)

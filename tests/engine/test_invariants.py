@@ -61,9 +61,10 @@ class TestCheck:
             ("registry.closed.queues['bob'].clear()", "every closed order waits to be forgotten"),
             ("registry.closed.by_account['dave'] = {}", "listed where it has closed orders"),
             (
-                "registry.closed.by_account['dave'] = registry.closed.by_account.pop('bob')",
+                "registry.accounts['bob'].closed_orders[b'x'] = registry.accounts['bob'].closed_orders.pop(b's2')",
                 "found under its account and its client order id",
             ),
+            ("registry.accounts['bob'].closed_orders = {}", "it knows its closed orders"),
             ("registry.closed.kept = 0", "bounded memory"),
             ("exchange.instruments.clear()", "every instrument has one book"),
             ("exchange.watermarks['n1.1'] = 0", "an origin is known from its first"),

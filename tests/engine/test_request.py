@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftbook.engine import CancelOrder, Malformed, NewOrder, Number, ReplaceOrder
+from raftbook.engine.registry import OrderRegistry
 from raftbook.engine.request import OTHER, Request
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
@@ -21,10 +22,10 @@ NUMBERS = {NewOrder: NEW_ORDER, CancelOrder: CANCEL_ORDER, ReplaceOrder: REPLACE
 
 def read(raw, level, before=b"\x01\x02", after=b"\x18\x19\x1a"):
     """The bytes before and after the command must not matter."""
-    request = Request({}, {})
+    request = Request({}, OrderRegistry(1))
     request.feature_level = level
     try:
-        number = request.read(before + raw + after, len(before), len(before) + len(raw), trusted=False)
+        number = request.read(before + raw + after, len(before), len(before) + len(raw), None)
     except (ValueError, IndexError):
         return None, request
     return number, request

@@ -40,10 +40,7 @@ class Node:
 
     def apply(self, index: int, entry: Entry) -> list[Trade]:
         executions = self.machine.apply_entry(index, entry)
-        if executions:
-            self.feed.apply(index, executions)
-        else:
-            self.feed.advance(index)
+        self.feed.apply(executions)
         return [event for execution in executions for event in execution.events if isinstance(event, Trade)]
 
     def restart(self) -> None:

@@ -41,13 +41,13 @@ class Venue:
         self.apply(AddInstrument("ACME", price_decimals=0, quantity_decimals=0, tick_size=one, lot_size=one))
 
     def execute(self, *commands):
-        """The entry's index and executions, which the feed is not told yet."""
+        """The entry's result, which the feed is not told yet."""
         index = self.machine.index + 1
         runs = tuple(Run("test", next(self._sequences), (command,)) for command in commands)
-        return index, self.machine.apply_entry(index, Entry(index, runs))
+        return self.machine.apply_entry(index, Entry(index, runs))
 
     def apply(self, *commands) -> None:
-        self.feed.apply(*self.execute(*commands))
+        self.feed.apply(self.execute(*commands))
 
     def order(self, side: Side = Side.BUY, price: int = 9, symbol: str = "ACME") -> NewOrder:
         name = f"o{next(self._ids)}"
@@ -169,9 +169,9 @@ def test_a_symbol_to_which_somebody_listens_is_followed_until_nobody_does(venue)
 def test_no_base_is_taken_of_an_exchange_that_is_ahead(venue):
     entries = [venue.execute(venue.order()) for _ in range(2 * WAITING - 1)]
     for entry in entries[:-1]:
-        venue.feed.apply(*entry)
+        venue.feed.apply(entry)
         assert len(venue.symbol._stretches) == 1
-    venue.feed.apply(*entries[-1])
+    venue.feed.apply(entries[-1])
     assert len(venue.symbol._stretches) == 2
     assert len(venue.feed.market("ACME").level3) == 2 * WAITING - 1
 
@@ -194,7 +194,7 @@ def test_a_gap_is_noticed_though_nothing_is_folded(venue):
 def test_a_symbol_that_begins_without_its_beginning_is_noticed(venue):
     stranger = Feed(StateMachine().exchange, 0, events_kept=KEPT)
     with pytest.raises(SequenceGapError, match="ACME: the events before event 2 are missing; start again"):
-        stranger.apply(*venue.execute(venue.order()))
+        stranger.apply(venue.execute(venue.order()))
 
 
 def test_what_was_forgotten_before_it_was_folded_stays_forgotten_and_forgetting_goes_on(venue):

@@ -11,7 +11,7 @@ from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.types import OrderStatus
 
 if TYPE_CHECKING:
-    from raftbook.vocabulary.execution import Told
+    from raftbook.vocabulary.execution import EntryResult
 
 SYMBOLS = ("ACME", "BETA")
 ACCOUNTS = ("alice", "bob", "carol", "dave")
@@ -36,7 +36,7 @@ class Played:
         self.live: dict[int, int] = {}
         """When each order that has not ended was accepted."""
         self._executed = 0
-        self.told: dict[int, Told] = {}
+        self.told: dict[int, EntryResult] = {}
         self.trades: list[Trade] = []
         self.ended: list[Ended] = []
         self._apply(self._flow.instruments())
@@ -60,8 +60,7 @@ class Played:
         self._time += self._step_ns
         run = Run("n1", self._executed + 1, tuple(commands))
         self._executed += len(commands)
-        executions = exchange.apply(index, Entry(self._time, (run,)))
-        self.told[index] = exchange.told
+        executions = self.told[index] = exchange.execute_entry(index, Entry(self._time, (run,)))
         self.live |= dict.fromkeys(range(before + 1, exchange.registry.last_order_id + 1), self._time)
         self.trades += [event for one in executions for event in one.events if isinstance(event, Trade)]
         ended = [order_id for order_id in self.live if exchange.order(order_id).status not in LIVE]

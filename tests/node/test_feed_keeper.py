@@ -9,6 +9,7 @@ from raftbook.feed import Feed
 from raftbook.json_format import command_from_fields
 from raftbook.node.feed_keeper import MOST_WAITING, FeedKeeper
 from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import Side
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order
@@ -47,7 +48,7 @@ async def test_the_feed_holds_all_that_is_applied_whenever_it_is_asked_for():
 async def test_an_index_that_holds_nothing_is_passed_over():
     keeper = FeedKeeper(StateMachine, events_kept=10, run=lambda action: action())
     keeper.applied(1)
-    keeper.executed([])
+    keeper.executed(EntryResult(2, 0))
     keeper.applied(2)
     assert keeper.feed.index == 2
 
@@ -57,7 +58,7 @@ async def test_what_waits_to_be_folded_is_bounded(monkeypatch):
     service = DirectService()
     await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
     folded: list[int] = []
-    monkeypatch.setattr(Feed, "apply", lambda _feed, index, _executions: folded.append(index))
+    monkeypatch.setattr(Feed, "apply", lambda _feed, result: folded.append(result.log_index))
     for number in range(4):
         commands = [command_from_fields("new", order(f"a{number}-{place}")) for place in range(MOST_WAITING // 2)]
         await service.submit(commands, wait_s=1.0)

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from raftbook.engine.journal import Journal
 from raftbook.errors import NotHeldError, NotReadyError
 from raftbook.node.publisher import Publisher, Report
 from raftbook.vocabulary.execution import Execution
@@ -24,10 +25,22 @@ class Node:
         self.watermarks: dict[str, int] = {}
 
     def execute(self, origin: str, *sequences: int) -> list[Execution]:
-        executions = [Execution(origin, sequence, 1, 1, accepted=True, order=None, events=()) for sequence in sequences]
-        self.watermarks[origin] = sequences[-1]
-        self.publisher.executed(executions, self.watermarks)
-        return executions
+        return self.execute_runs((origin, sequences[0], len(sequences)))
+
+    def execute_runs(self, *runs: tuple[str, int, int]) -> list[Execution]:
+        """Of one entry: origin, first sequence and count of each."""
+        journal = Journal()
+        journal.begin(1, 1)
+        for origin, first_sequence, count in runs:
+            for _ in range(count):
+                journal.ticked()
+                journal.end_command(None)
+            journal.end_run(origin, first_sequence, count)
+            if origin != NO_ORIGIN:
+                self.watermarks[origin] = first_sequence + count - 1
+        result = journal.end()
+        self.publisher.executed(result, self.watermarks)
+        return list(result)
 
     def wait(self, origin: str, first: int, count: int, wait_s: float = 5.0) -> asyncio.Task[list[Report]]:
         return asyncio.ensure_future(
@@ -98,10 +111,7 @@ async def test_runs_of_one_origin_that_are_apart_in_an_entry_are_reported_togeth
     node = Node()
     waiting = node.wait("a", 1, 2)
     await asyncio.sleep(0)
-    places = [("a", 1), ("b", 1), ("a", 2)]
-    executions = [Execution(*place, 1, 1, accepted=True, order=None, events=()) for place in places]
-    node.watermarks.update(a=2, b=1)
-    node.publisher.executed(executions, node.watermarks)
+    executions = node.execute_runs(("a", 1, 1), ("b", 1, 1), ("a", 2, 1))
     assert [report.execution for report in await waiting] == [executions[0], executions[2]]
 
 
@@ -109,11 +119,8 @@ async def test_what_an_entry_did_by_itself_answers_nobody_and_is_not_kept():
     node = Node(reports_kept=2)
     waiting = node.wait("a", 1, 1)
     await asyncio.sleep(0)
-    places = [(NO_ORIGIN, 0), ("a", 1), (NO_ORIGIN, 0)]
     for _ in range(10):
-        executions = [Execution(*place, 1, 1, accepted=True, order=None, events=()) for place in places]
-        node.watermarks["a"] = 1
-        node.publisher.executed(executions, node.watermarks)
+        executions = node.execute_runs((NO_ORIGIN, 0, 1), ("a", 1, 1), (NO_ORIGIN, 0, 1))
     assert fields(await waiting) == [("a", 1, executions[1])]
     assert fields(node.publisher.reports(NO_ORIGIN, 0, 1)) == [(NO_ORIGIN, 0, None)]
 

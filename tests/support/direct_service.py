@@ -282,4 +282,4 @@ class DirectService:
                 listener([Report(self._origin, execution.sequence, execution)])
         self.feed_keeper.executed(executions)
         self.feed_keeper.applied(index)
-        take_in(self.history.store, index, self.state.exchange.told)
+        take_in(self.history.store, index, executions)
