@@ -34,6 +34,7 @@ COMPILED: Final = (
     "raftbook/history/selection.py",
     "raftbook/market_data/symbol_base.py",
     # An order's way in and its report's way out.
+    "raftbook/json_format/commands.py",
     "raftbook/json_format/fields.py",
     "raftbook/json_format/form_reader.py",
     "raftbook/json_format/numbers.py",
@@ -42,13 +43,29 @@ COMPILED: Final = (
     "raftbook/json_format/shapes.py",
     "raftbook/json_format/views.py",
     "raftbook/security/rate_limits.py",
+    "raftbook/gateway/body.py",
+    "raftbook/gateway/caller.py",
     "raftbook/gateway/disclosure.py",
     "raftbook/gateway/stream_commands.py",
     "raftbook/gateway/stream_connection.py",
     "raftbook/gateway/stream_requests.py",
+    "raftbook/gateway/submissions.py",
     "raftbook/gateway/websocket_frames.py",
     "raftbook/node/client_frames.py",
     "raftbook/node/publisher.py",
+    # What decides about each entry of the log. The simulator runs it compiled too.
+    "raftbook/member/clocks.py",
+    "raftbook/member/gossip.py",
+    "raftbook/member/member.py",
+    "raftbook/member/replica.py",
+    "raftbook/member/room.py",
+    "raftbook/replication/guard.py",
+    "raftbook/replication/journal.py",
+    "raftbook/replication/outbox.py",
+    "raftbook/replication/raft_core.py",
+    "raftbook/replication/raft_node.py",
+    "raftbook/replication/replicator.py",
+    "raftbook/replication/sequencer.py",
 )
 """Folders, whose modules are all compiled, and files. They become one library, in which calls are those of C."""
 

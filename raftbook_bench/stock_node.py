@@ -1,6 +1,6 @@
 """A node of the original PySyncObj, to compare with. Its leader also makes the load.
 
-This module imports nothing of raftbook, whose `raft_core` changes PySyncObj for a whole process.
+This module imports nothing of raftbook, whose `replication.syncobj` changes PySyncObj for a whole process.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class StockNode(SyncObj):  # type: ignore[misc]
 
 async def run_node(own: str, plan: dict[str, Any]) -> dict[str, Any]:
     """Returns what `raftbook_bench.load.Result` holds, if this node leads. The others go on until they are ended."""
-    assert "raftbook.replication.raft_core" not in sys.modules, "it changes PySyncObj"
+    assert "raftbook.replication.syncobj" not in sys.modules, "it changes PySyncObj"
     logging.disable()
     never = 1 << 40
     others = [address for address in plan["addresses"] if address != own]

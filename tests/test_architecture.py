@@ -166,9 +166,9 @@ UNPICKLERS = {"pickle", "_pickle", "cPickle", "marshal", "shelve", "dill", "clou
 
 
 PYSYNCOBJ_IMPORTERS = (
-    "raftbook.replication.raft_core",
+    "raftbook.replication.syncobj",
     # Stock PySyncObj as the benchmark's yardstick: a script of its own process, which imports nothing of raftbook,
-    # since raft_core changes PySyncObj for all of a process.
+    # since syncobj changes PySyncObj for all of a process.
     "raftbook_bench.stock_node",
 )
 
@@ -287,7 +287,7 @@ def test_every_unit_that_exists_is_checked():
         "raftbook.gateway",
         "cli",
     }
-    assert "raftbook.replication.raft_core" in NAMES
+    assert "raftbook.replication.syncobj" in NAMES
 
 
 @pytest.mark.parametrize(
@@ -301,8 +301,8 @@ def test_every_unit_that_exists_is_checked():
         ("raftbook.engine.matching", "import cbor2", ["cbor2"]),
         ("raftbook.vocabulary", "from raftbook.state_machine import StateMachine", ["raftbook.state_machine"]),
         ("raftbook.replication.transport", "import pysyncobj.node", ["pysyncobj.node"]),
-        ("raftbook.replication.raft_core", "import pysyncobj.node", []),
-        ("raftbook.replication.raft_core", "import pickle", ["pickle"]),
+        ("raftbook.replication.syncobj", "import pysyncobj.node", []),
+        ("raftbook.replication.syncobj", "import pickle", ["pickle"]),
         ("raftbook_bench.stock_node", "from pysyncobj import SyncObj", []),
         ("raftbook_bench.stock_node", "from raftbook.vocabulary import encode_command", ["raftbook.vocabulary"]),
         ("raftbook_bench.stock_node", "from cli.errors import tell", ["cli.errors"]),

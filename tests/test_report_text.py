@@ -6,9 +6,11 @@ import json
 from collections import Counter
 from decimal import ROUND_HALF_UP, Decimal
 from enum import Enum
+from itertools import product
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from raftbook.engine import Entry, EventKind, Exchange, KeyRecord, OrderState, Rejection, Run, Side
 from raftbook.json_format import report_text
@@ -145,6 +147,16 @@ def test_equal_numbers_differ_in_instruments_with_other_decimals():
 def test_client_order_ids_of_any_length_and_with_any_character(name):
     state = order("A", 5, name)
     assert json.loads(order_text(encode_plain(state), {}))["client_order_id"] == name
+
+
+def test_orders_that_differ_in_one_number_have_their_own_texts():
+    """The JSON of an order's numbers is remembered, and orders whose first bytes are equal share a slot."""
+    instruments = {"A": Instrument("A", 0, 0, 1, 1)}
+    numbers = [0, 1, 127, 128, 256, 257, 65_536, 65_537, 2**32, 2**32 + 1, 2**63 - 1]
+    fields = ("price", "quantity", "leaves_quantity", "notional", "stop_price", "display_quantity", "expire_time")
+    for quantity, name, number in [*product(numbers, fields, numbers)] * 2:
+        state = replace(order("A", 5), **{"quantity": quantity, name: number})
+        assert int(json.loads(order_text(encode_plain(state), instruments))[name]) == number
 
 
 def test_an_order_may_lack_fields_at_its_end():

@@ -52,7 +52,6 @@ if TYPE_CHECKING:
 
 TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
-_ORDER_EVENT: Final = SHORT_ARRAY | 9
 _TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
 _HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
 _REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
@@ -218,9 +217,7 @@ class Journal:
         """`order` is told as it stands now."""
         out = self._out
         self.event_count += 1
-        out.append(_ORDER_EVENT)
-        out.append(kind)
-        out.write(book.listing.text)
+        out.write(book.listing.heads[kind])
         write_integer(out, self._number(book))
         out.write(self._place)
         # An iceberg shows less once it is in the book, and no event tells that.
@@ -244,9 +241,7 @@ class Journal:
         """The answer to a repeated submission. It changes nothing, so it takes no sequence number either."""
         out = self._out
         self.event_count += 1
-        out.append(_ORDER_EVENT)
-        out.append(ORDER_ACCEPTED)
-        out.write(order.listing.text)
+        out.write(order.listing.heads[ORDER_ACCEPTED])
         out.append(NIL)
         out.write(self._place)
         self._tell_unchanged(order)
@@ -335,7 +330,7 @@ class Journal:
             out.write(book.listing.text)
         write_integer(out, sequence)
         out.write(self._place)
-        if isinstance(request.original, Malformed):
+        if request.original is not None and isinstance(request.original, Malformed):
             write_malformed(out, request.original)
         else:
             write_refused_command(out, request.raw, request.begin)

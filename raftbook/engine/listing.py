@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, final
 from librt.strings import BytesWriter
 
 from raftbook.engine.amounts import product_fits
-from raftbook.vocabulary.codes import NONE, SELL
-from raftbook.vocabulary.event_bytes import write_text
+from raftbook.vocabulary.codes import NONE, ORDER_RESTATED, SELL
+from raftbook.vocabulary.event_bytes import SHORT_ARRAY, write_text
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, POWERS_OF_TEN
 
 if TYPE_CHECKING:
@@ -131,6 +131,7 @@ class Listing:
 
     __slots__ = (
         "closed_net_quantity",
+        "heads",
         "instrument",
         "is_limited",
         "lot_size",
@@ -159,6 +160,8 @@ class Listing:
         self.closed_net_quantity: i64 = 0
         self.text = out.getvalue()
         """The symbol as events have it."""
+        self.heads = [bytes((SHORT_ARRAY | 9, kind)) + self.text for kind in range(ORDER_RESTATED + 1)]
+        """How an OrderEvent of this instrument begins, by its kind."""
         self.scratch = out
         """Its orders write their texts here."""
 

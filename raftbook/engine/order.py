@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 
 
 _HEAD: Final = array_head(19)
-_TWO_NILS: Final = bytes((NIL, NIL))
+_BEFORE_TWO_NILS: Final = [bytes((word, NIL, NIL)) for word in range(8)]
+_AFTER_NIL: Final = [bytes((NIL, word)) for word in range(8)]
 
 
 @final
@@ -268,8 +269,6 @@ class Order:
         if self.closed is not None:
             out.write(self.closed)
             return
-        status: int = self.status
-        prevention: int = self.self_trade_prevention
         out.write(self.text)
         if self.filled_quantity == 0:
             out.append(0)
@@ -279,17 +278,17 @@ class Order:
             write_integer(out, self.filled_quantity)
             write_integer(out, self.leaves_quantity)
             write_integer(out, self.notional)
-        out.append(status)
         if self.stop_price == self.display_quantity == self.expire_time == NONE:
-            out.write(_TWO_NILS)
+            out.write(_BEFORE_TWO_NILS[self.status])
             write_integer(out, self.leaves_quantity)
-            out.append(NIL)
+            out.write(_AFTER_NIL[self.self_trade_prevention])
         else:
+            write_integer(out, self.status)
             write_integer(out, self.stop_price)
             write_integer(out, self.display_quantity)
             write_integer(out, self.leaves_quantity - self.hidden_quantity)
             write_integer(out, self.expire_time)
-        out.append(prevention)
+            write_integer(out, self.self_trade_prevention)
 
     def row(self) -> list[PlainValue]:
         """The order in a snapshot."""
@@ -356,7 +355,12 @@ class PriceLevel:
         order.previous = last
         order.level = self
         self.tail = order
-        self._count(order, 1)
+        # As variables of type int, which has no bounds, also where this is compiled.
+        shown: int = order.leaves_quantity - order.hidden_quantity
+        hidden: int = order.hidden_quantity
+        self.quantity += shown
+        self.hidden_quantity += hidden
+        self.order_count += 1
         if order.fees is not None:
             order.hold()
 
@@ -374,18 +378,13 @@ class PriceLevel:
         order.level = None
         order.previous = None
         order.next = None
-        self._count(order, -1)
+        shown: int = order.leaves_quantity - order.hidden_quantity
+        hidden: int = order.hidden_quantity
+        self.quantity -= shown
+        self.hidden_quantity -= hidden
+        self.order_count -= 1
         if order.held != 0:
             order.release()
-
-    def _count(self, order: Order, sign: i64) -> None:
-        # As variables of type int, which has no bounds, also where this is compiled.
-        shown: int = sign * (order.leaves_quantity - order.hidden_quantity)
-        hidden: int = sign * order.hidden_quantity
-        self.quantity += shown
-        if hidden:
-            self.hidden_quantity += hidden
-        self.order_count += sign
 
     def has_room_for(self, quantity: int) -> bool:
         """Whether all quantities at this price still fit 64 bits if this one is added."""
@@ -403,10 +402,12 @@ class PriceLevel:
         """
         assert order.level is self, "the order waits at another level"
         assert 0 <= quantity < order.leaves_quantity, "an order in the queue must keep something"
-        self._count(order, -1)
+        hidden: int = min(order.hidden_quantity, quantity)
+        shown: int = quantity - hidden
         order.leaves_quantity -= quantity
-        order.hidden_quantity = max(0, order.hidden_quantity - quantity)
-        self._count(order, 1)
+        order.hidden_quantity -= hidden
+        self.quantity -= shown
+        self.hidden_quantity -= hidden
         if order.fees is not None:
             order.hold()
 

@@ -64,6 +64,8 @@ _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER
 _ENDED_ALREADY: Final = [""] + [f"the order is {status.label} already" for status in OrderStatus]
 """By the number of the status."""
 _SYMBOL_AT: Final = OrderState.__struct_fields__.index("symbol")
+_SIDE_AT: Final = OrderState.__struct_fields__.index("side")
+_PRICE_AT: Final = OrderState.__struct_fields__.index("price")
 _STATUS_AT: Final = OrderState.__struct_fields__.index("status")
 
 
@@ -288,7 +290,8 @@ def _refuse_change(
         at = field_at(known, _SYMBOL_AT)
         book = state.books[text_at(known, at).decode()]
         if reason is _UNKNOWN_ORDER:
-            detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _SYMBOL_AT)]]
+            at = after_fields(known, at, 1) + _PRICE_AT - _SIDE_AT  # Each word has one byte.
+            detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _PRICE_AT)]]
     elif reason is _UNKNOWN_ORDER:
         detail = "this account has no such order"
     state.journal.refused(kind, state.request, reason, detail, book, known)

@@ -31,16 +31,14 @@ from raftbook.vocabulary.cbor import (
 )
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
 from raftbook.vocabulary.types import (
-    CLIENT_ORDER_ID_PATTERN,
-    IDENTIFIER_PATTERN,
+    CLIENT_ORDER_IDS,
+    IDENTIFIERS,
     MAX_DECIMALS,
     MAX_INTEGER,
     SYMBOL_PATTERN,
 )
 
 if TYPE_CHECKING:
-    from re import Pattern
-
     from mypy_extensions import i64
 
     from raftbook.engine.order import Account, Order
@@ -57,21 +55,6 @@ _NUMBER: Final = 0x82
 _NO_QUANTITY: Final = b"\x82\x00\x00"
 _INTEGER_64: Final = 0x1B
 _NO_WORD: Final = "a number that stands for no word"
-
-
-def _table_of(pattern: Pattern[str]) -> bytes:
-    """For `bytes.translate`: it changes exactly the characters that the pattern does not allow."""
-    return bytes([byte if pattern.fullmatch(chr(byte)) else byte ^ 1 for byte in range(256)])
-
-
-_IN_IDENTIFIERS: Final = _table_of(IDENTIFIER_PATTERN)
-_IN_CLIENT_ORDER_IDS: Final = _table_of(CLIENT_ORDER_ID_PATTERN)
-
-
-def _check_text(raw: bytes, allowed: bytes, longest: i64) -> None:
-    """Raises ValueError if it has other characters. A pattern takes several times as long."""
-    if not 0 < len(raw) <= longest or raw.translate(allowed) != raw:
-        raise ValueError("a text that is empty or too long, or has a character that is not allowed")
 
 
 @final
@@ -319,8 +302,8 @@ class Request(OrderRequest):
         names.account = account.decode()
         names.known_account = self._registry.accounts.get(names.account)
         if names.known_account is None:
-            if self.original is None:
-                _check_text(account, _IN_IDENTIFIERS, 36)
+            if self.original is None and not IDENTIFIERS.allows(account):
+                raise ValueError("not a valid account")
         elif names.book is not None or not names.symbol:
             if len(self._names) >= _MOST_NAMES:
                 self._names.clear()
@@ -329,10 +312,11 @@ class Request(OrderRequest):
 
     def _read_client_order_id(self, raw: bytes, at: i64) -> i64:
         """Finds the order too."""
-        end: i64 = at + SHORT_TEXT_SIZES[raw[at]]
+        first: i64 = raw[at]
+        end: i64 = at + SHORT_TEXT_SIZES[first]
         if end == at:
             end += size_of_string(raw, at, TEXT)
-        self.client_order_id = text = raw[at + HEAD_SIZES[raw[at]] : end]
+        self.client_order_id = text = raw[at + HEAD_SIZES[first] : end]
         account = self.known_account
         known: Order | bytes | None
         if account is None:
@@ -343,10 +327,9 @@ class Request(OrderRequest):
                 known = account.closed_orders.get(text)
         self.known_order = known
         if known is None and self.original is None:
-            if self.feature_level == 1:
-                _check_text(text, _IN_IDENTIFIERS, 36)
-            else:
-                _check_text(text, _IN_CLIENT_ORDER_IDS, 64)
+            check = IDENTIFIERS if self.feature_level == 1 else CLIENT_ORDER_IDS
+            if not check.allows(text):
+                raise ValueError("not a valid client order id")
         return end
 
     def _read_not_after(self, raw: bytes, at: i64) -> i64:

@@ -212,6 +212,11 @@ class StreamAccess:
         if account is not None:
             self.reader.check_account(account)
 
+    @property
+    def is_unrestricted(self) -> bool:
+        """Whether `check_submit` passes everything: there is no key, and no limit for addresses."""
+        return self.reader.record is None and not self._control.of_addresses.is_set
+
     def check_submit(self, command: Command) -> None:
         self._count_request()
         self.reader.check_command(command)
@@ -256,6 +261,10 @@ class RequestLimit:
     def __init__(self, kind: str, requests_per_s: int) -> None:
         self._kind = kind
         self._limiter = RateLimiter(requests_per_s)
+
+    @property
+    def is_set(self) -> bool:
+        return bool(self._limiter.rate_per_s)
 
     def take(self, name: str) -> None:
         """Counts one request of `name`. Raises a 429 problem if it is over its limit."""

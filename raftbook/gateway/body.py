@@ -19,7 +19,7 @@ from raftbook.gateway.caller import Caller, caller_of
 from raftbook.gateway.media_types import CBOR, body_media_type
 from raftbook.gateway.query import Query, malformed
 from raftbook.json_format import Admit, Conditions, admitted, command_from_fields, command_from_json, fields_from_json
-from raftbook.json_format.commands import json_from_fields
+from raftbook.json_format.commands import Source, json_from_fields
 from raftbook.node.config import LimitsConfig
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
@@ -44,6 +44,10 @@ def random_client_order_id() -> str:
     return f"gw-{secrets.token_hex(12)}"
 
 
+# Compiled, a module's own Final is found at once. Other names are looked up each time.
+_random_id: Final = random_client_order_id
+
+
 def admission(service: NodeService, caller: Caller) -> Admit:
     """Checks the conditions that `caller` sends with a command. See `admitted`."""
 
@@ -54,6 +58,12 @@ def admission(service: NodeService, caller: Caller) -> Admit:
         return admitted(command, conditions, service.state.exchange, service.log_time_now)
 
     return admit
+
+
+def command_reader(service: NodeService, caller: Caller) -> Callable[[Source], Command]:
+    """Reads a command of any kind that `caller` has sent. It raises InvalidCommandError."""
+    admit = admission(service, caller)
+    return lambda data: command_from_json(data, generate_client_order_id=_random_id, admit=admit)
 
 
 async def read_command(request: Request, query: Query, op: str, service: NodeService) -> Command:
@@ -71,7 +81,7 @@ async def read_fields(request: Request, query: Query, limits: LimitsConfig) -> d
 
 
 async def read_array(
-    request: Request, limits: LimitsConfig, read: Callable[[bytes | msgspec.Raw], _ReadT]
+    request: Request, limits: LimitsConfig, read: Callable[[Source], _ReadT]
 ) -> list[_ReadT | InvalidCommandError]:
     """What `read` returns for each element of the body's array, or its InvalidCommandError.
 
@@ -85,7 +95,7 @@ async def read_array(
         if found and len(found) % PART == 0:
             await request.app.state.slices.turn()
         try:
-            found.append(read(element if isinstance(element, msgspec.Raw) else json_from_cbor(element)))
+            found.append(read(json_from_cbor(element) if is_cbor else element))
         except InvalidCommandError as error:
             found.append(error)
     return found

@@ -9,9 +9,8 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftbook.errors import RaftbookError
 from raftbook.gateway import problem_codes
-from raftbook.gateway.body import admission, random_client_order_id, read_array, read_command
+from raftbook.gateway.body import command_reader, read_array, read_command
 from raftbook.gateway.caller import OF_TRADERS, caller_of
 from raftbook.gateway.disclosure import ReportWriter
 from raftbook.gateway.endpoint import MANY, Answer, Endpoint, EndpointRoute
@@ -27,13 +26,13 @@ from raftbook.gateway.query import (
     Query,
 )
 from raftbook.gateway.slices import Items
-from raftbook.gateway.submissions import answer_to_unaccepted, refused_report, status_of, submit
-from raftbook.json_format import Json, command_from_json
+from raftbook.gateway.submissions import answer_to_unaccepted, sorted_out, status_of, submit
+from raftbook.json_format import Json
 from raftbook.json_format.answers import Report
 from raftbook.node import publisher
 from raftbook.node.service import NodeService
-from raftbook.vocabulary.commands import COMMANDS, Command
-from raftbook.vocabulary.types import NEWEST_LEVEL, Role
+from raftbook.vocabulary.commands import COMMANDS
+from raftbook.vocabulary.types import Role
 
 _ABOUT: Final[Mapping[str, str]] = {
     "new": """Enters an order. Without `client_order_id` it gets a random one, which is in the report.
@@ -167,22 +166,9 @@ async def _submit(service: NodeService, op: str, request: Request, query: Query)
 
 async def _submit_many(service: NodeService, request: Request, query: Query) -> Answer:
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
-    read = partial(command_from_json, generate_client_order_id=random_client_order_id, admit=admission(service, caller))
-    elements = await read_array(request, service.config.limits, read)
+    elements = await read_array(request, service.config.limits, command_reader(service, caller))
     caller.count_commands(len(elements))
-    allowed: list[Command] = []
-    refusals: dict[int, Json] = {}
-    is_newest = service.state.exchange.feature_level == NEWEST_LEVEL
-    for place, element in enumerate(elements):
-        try:
-            if isinstance(element, RaftbookError):
-                raise element
-            caller.check_command(element)
-            if not is_newest:
-                service.check_level(element)
-            allowed.append(element)
-        except RaftbookError as error:
-            refusals[place] = refused_report(error)
+    allowed, refusals = sorted_out(service, caller, elements)
     reports = await submit(service, caller, allowed, wait_s) if allowed else ()
     told: list[publisher.Report | Json] = [*reports]
     for place, refusal in refusals.items():  # In rising order, so that each gets its own place.

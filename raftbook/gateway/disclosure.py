@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from typing import Any, Final, final
 
+from librt.strings import BytesWriter
 from msgspec import Raw
 
 from raftbook.gateway.caller import Caller
 from raftbook.gateway.slices import Items
 from raftbook.json_format import Json, dumps, event_to_json, report_to_json
-from raftbook.json_format.report_text import report_bytes
+from raftbook.json_format.report_text import write_report
 from raftbook.node.publisher import Report
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.codes import NONE
@@ -31,6 +32,7 @@ from raftbook.vocabulary.execution import Execution
 
 MANY_EVENTS: Final = 100
 """A report with more events is written in slices."""
+_Raw: Final = Raw  # Compiled, a module's own Final is found at once.
 
 
 @final
@@ -41,13 +43,15 @@ class ReportWriter:
         self._instruments = service.state.exchange.instruments
         self._caller = caller
         self._sees_all = caller.sees_all
+        self._out = BytesWriter()
 
-    def text(self, report: Report) -> bytes:
-        """The report as JSON text."""
+    def write(self, out: BytesWriter, report: Report) -> None:
+        """The report as JSON text, at the end of `out`."""
         execution = report.execution
         if execution is None or self._may_have_secrets(execution):
-            return dumps(self.json(report))
-        return report_bytes(report.origin, report.sequence, execution, self._instruments)
+            out.write(dumps(self.json(report)))
+        else:
+            write_report(out, execution, self._instruments)
 
     def json(self, report: Report) -> Json:
         execution = report.execution
@@ -64,7 +68,9 @@ class ReportWriter:
             return report
         execution = report.execution
         if execution is None or execution.event_count <= MANY_EVENTS:
-            return Raw(self.text(report))
+            self._out.truncate(0)
+            self.write(self._out, report)
+            return _Raw(self._out.getvalue())
         # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
         json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self._instruments)
         json["events"] = Items(_visible(execution, self._caller), self._event_json)

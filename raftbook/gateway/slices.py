@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final, NamedTuple, TypeGuard
+from typing import Any, Final, NamedTuple, TypeGuard, cast
 from weakref import WeakValueDictionary
 
 import cbor2
@@ -89,13 +89,15 @@ def _json(value: object) -> Iterator[bytes]:
     if type(value) is Items:
         separator = b"["
         for elements in _written(value):
-            if dict in map(type, elements) and any(map(_has_items, elements)):
+            kinds = set(map(type, elements))
+            if dict in kinds and any(map(_has_items, elements)):
                 for element in elements:
                     yield separator
                     yield from _json(element)
                     separator = b","
             else:
-                yield separator + dumps(elements)[1:-1]
+                yield separator
+                yield b",".join(cast("list[bytes]", elements)) if kinds == {msgspec.Raw} else dumps(elements)[1:-1]
                 separator = b","
         yield b"]" if value.values else b"[]"
     elif _has_items(value):

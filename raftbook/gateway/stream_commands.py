@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Any, Final
+from functools import partial
+from typing import Final, final
 
 import structlog
+from librt.strings import BytesWriter
+from msgspec import Raw
 
 from raftbook.errors import NotHeldError, ProblemError, RaftbookError
 from raftbook.gateway.access import StreamAccess
@@ -14,8 +17,8 @@ from raftbook.gateway.disclosure import ReportWriter
 from raftbook.gateway.mass_cancels import with_canceled
 from raftbook.gateway.responses import internal_error, problem_json
 from raftbook.gateway.stream_connection import StreamConnection
-from raftbook.gateway.stream_requests import NO_REQUEST_ID, CommandRequest, read_plain_command
-from raftbook.gateway.websocket_frames import Encoding, text_frame
+from raftbook.gateway.stream_requests import CommandRequest, read_plain_command
+from raftbook.gateway.websocket_frames import Encoding, begin_text_frame, end_text_frame
 from raftbook.json_format import Json, report_to_json
 from raftbook.node.publisher import Report
 from raftbook.node.service import NodeService
@@ -23,6 +26,23 @@ from raftbook.node.service import NodeService
 _log = structlog.get_logger()
 
 PATH: Final = "/v1/stream"
+
+_JSON: Final = Encoding.JSON
+_NEVER: Final = float("inf")
+
+
+@final
+class _Entered:
+    """Commands that the node has taken together. None stands for one that has its answer."""
+
+    __slots__ = ("first_sequence", "requests", "since", "waiting_count")
+
+    def __init__(self, requests: list[CommandRequest], since: float) -> None:
+        self.first_sequence = 0
+        self.requests: list[CommandRequest | None] = [*requests]
+        self.waiting_count = len(requests)
+        self.since = since
+        """A time of the loop."""
 
 
 class OrderEntry:
@@ -41,21 +61,22 @@ class OrderEntry:
         self._max_outstanding = max_outstanding
         self._arrived: list[CommandRequest] = []
         """Commands that go to the node in this turn."""
-        self._waiting: dict[int, CommandRequest] = {}
-        """By sequence: commands that the node has accepted, and that wait for their reports."""
-        self._reported: list[tuple[CommandRequest, Report]] = []
-        """Commands that are answered in this turn, with their reports."""
+        self._entered: dict[int, _Entered] = {}
+        """By first sequence: those of which some wait for their answers."""
+        self._waiting_count = 0
+        self._reported: list[tuple[_Entered, Sequence[Report]]] = []
+        """Reports that are sent in this turn."""
         self._timer: asyncio.TimerHandle | None = None
 
     @property
     def outstanding(self) -> int:
-        return len(self._arrived) + len(self._waiting) + len(self._reported)
+        return len(self._arrived) + self._waiting_count
 
     def take(self, messages: Sequence[bytes]) -> int:
         """Submits the orders at the start of `messages`, as far as there is room. Returns how many messages it took."""
         if not self._service.has_joined or self._service.draining:
             return 0
-        check = self._access.check_submit
+        is_unrestricted = self._access.is_unrestricted
         taken = 0
         for data in messages[: max(0, self._max_outstanding - self.outstanding)]:
             request = read_plain_command(data)
@@ -63,7 +84,8 @@ class OrderEntry:
                 break
             taken += 1
             try:
-                check(request.command)
+                if not is_unrestricted:
+                    self._access.check_submit(request.command)
             except Exception as error:  # noqa: BLE001 (told by `_refuse`)
                 self._refuse(request, error)
                 self._connection.flush()
@@ -89,10 +111,12 @@ class OrderEntry:
 
     def _enter(self, requests: list[CommandRequest]) -> bool:
         """Submits the commands. Returns False if there are several and the node refused them together."""
+        entered = _Entered(requests, asyncio.get_running_loop().time())
+        commands = [request.command for request in requests]
         try:
             # Check again: the key may have been revoked in this turn.
             self._access.check_current()
-            first_sequence = self._service.enter([request.command for request in requests], self._take_reports)
+            entered.first_sequence = self._service.enter(commands, partial(self._take_reports, entered))
         except RaftbookError as error:
             if len(requests) == 1:
                 self._refuse(requests[0], error)
@@ -102,50 +126,60 @@ class OrderEntry:
             for request in requests:
                 self._refuse(request, problem)
             return True
-        now = asyncio.get_running_loop().time()
-        soonest = float("inf")
-        for at, request in enumerate(requests):
-            if request.wait_s > 0:
-                request.waits_until = now + request.wait_s
-                self._waiting[first_sequence + at] = request
-                soonest = min(soonest, request.wait_s)
-            else:
-                self._answer_pending(first_sequence + at, request)
-        if soonest != float("inf"):
-            self._wake_at(now + soonest)
+        self._entered[entered.first_sequence] = entered
+        self._waiting_count += len(requests)
+        self._give_up_overdue(entered, entered.since)
         return True
+
+    def _stop_waiting(self, entered: _Entered, sequence: int) -> CommandRequest | None:
+        """The request that is answered next. None if it has been answered."""
+        request = entered.requests[sequence - entered.first_sequence]
+        if request is not None:
+            entered.requests[sequence - entered.first_sequence] = None
+            entered.waiting_count -= 1
+            self._waiting_count -= 1
+            if entered.waiting_count == 0:
+                del self._entered[entered.first_sequence]
+        return request
 
     # Commands that were executed.
 
-    def _take_reports(self, reports: Sequence[Report]) -> None:
-        take, reported = self._waiting.pop, self._reported
-        if not reported:
+    def _take_reports(self, entered: _Entered, reports: Sequence[Report]) -> None:
+        if not self._reported:
             # Answer later in this turn, so that the node can first go on with the log.
             asyncio.get_running_loop().call_soon(self._tell)
-        for report in reports:
-            request = take(report.sequence, None)
-            if request is not None:
-                reported.append((request, report))
+        self._reported.append((entered, reports))
 
     def _tell(self) -> None:
         reported, self._reported = self._reported, []
-        writer = ReportWriter(self._service, self._access.reader)
-        for request, report in reported:
-            try:
-                self._report(request, with_canceled(report, request.canceled) if request.canceled else report, writer)
-            except Exception as error:  # noqa: BLE001 (told by `_refuse`)
-                self._refuse(request, error)
+        writer, out = ReportWriter(self._service, self._access.reader), BytesWriter()
+        for entered, reports in reported:
+            for report in reports:
+                request = self._stop_waiting(entered, report.sequence)
+                if request is None:
+                    continue
+                try:
+                    self._report(request, report, writer, out)
+                except Exception as error:  # noqa: BLE001 (told by `_refuse`)
+                    self._refuse(request, error)
         self._connection.flush()
 
-    def _report(self, request: CommandRequest, report: Report, writer: ReportWriter) -> None:
+    def _report(self, request: CommandRequest, report: Report, writer: ReportWriter, out: BytesWriter) -> None:
+        if request.canceled:
+            report = with_canceled(report, request.canceled)
         if report.execution is None:
             raise NotHeldError.of_report(report.origin, report.sequence)
-        if request.encoding is Encoding.JSON:
-            raw_id: Any = b"null" if request.request_id is NO_REQUEST_ID else request.request_id
-            parts = (b'{"request_id":', raw_id, b',"report":', writer.text(report), b"}")
-            self._connection.queue(text_frame(b"".join(parts)))
-        else:
+        if request.encoding is not _JSON:
             self._answer(request, {"report": writer.json(report)})
+            return
+        assert isinstance(request.request_id, bytes)
+        begin_text_frame(out)
+        out.write(b'{"request_id":')
+        out.write(request.request_id)
+        out.write(b',"report":')
+        writer.write(out, report)
+        out.append(125)
+        self._connection.queue(end_text_frame(out))
 
     # Commands that were not executed in time.
 
@@ -160,26 +194,41 @@ class OrderEntry:
     def _give_up(self) -> None:
         """Answers `pending` to the commands whose time is over."""
         self._timer = None
+        if self._reported:
+            self._tell()
         now = asyncio.get_running_loop().time()
-        overdue = [(sequence, request) for sequence, request in self._waiting.items() if request.waits_until <= now]
-        for sequence, request in overdue:
-            del self._waiting[sequence]
-            self._answer_pending(sequence, request)
-        if self._waiting:
-            self._wake_at(min(request.waits_until for request in self._waiting.values()))
+        for entered in list(self._entered.values()):
+            self._give_up_overdue(entered, now)
         self._connection.flush()
 
-    def _answer_pending(self, sequence: int, request: CommandRequest) -> None:
-        self._service.stop_waiting(sequence)
-        pending = report_to_json(self._service.origin, sequence, None, self._service.state.exchange.instruments)
-        self._answer(request, {"report": pending})
+    def _give_up_overdue(self, entered: _Entered, now: float) -> None:
+        """Also sets the timer for the others."""
+        soonest = _NEVER
+        sequence = entered.first_sequence
+        for request in entered.requests:
+            if request is not None:
+                deadline = entered.since + request.wait_s
+                if deadline <= now:
+                    self._stop_waiting(entered, sequence)
+                    instruments = self._service.state.exchange.instruments
+                    self._answer(request, {"report": report_to_json(self._service.origin, sequence, None, instruments)})
+                elif deadline < soonest:
+                    soonest = deadline
+            sequence += 1
+        if entered.waiting_count == 0:
+            self._service.stop_waiting(entered.first_sequence)
+        else:
+            self._wake_at(soonest)
 
     def _refuse(self, request: CommandRequest, error: Exception) -> None:
         self._answer(request, {"error": problem_json(error if isinstance(error, RaftbookError) else unexpected(error))})
 
     def _answer(self, request: CommandRequest, answer: Json) -> None:
         """Queues the answer until `flush`."""
-        message = {"request_id": shown_request_id(request.request_id), **answer}
+        request_id = request.request_id
+        if isinstance(request_id, bytes) and request.encoding is _JSON:
+            request_id = Raw(request_id)
+        message = {"request_id": request_id, **answer}
         self._connection.queue(request.encoding.frame(message))
 
     def close(self) -> None:
@@ -188,9 +237,10 @@ class OrderEntry:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        for sequence in self._waiting:
-            self._service.stop_waiting(sequence)
-        self._waiting.clear()
+        for first_sequence in self._entered:
+            self._service.stop_waiting(first_sequence)
+        self._entered.clear()
+        self._waiting_count = 0
         self._reported.clear()
 
 
@@ -198,7 +248,3 @@ def unexpected(error: BaseException) -> ProblemError:
     """Logs an unexpected exception. Returns the problem for the client, which has no details of it."""
     _log.error("unexpected error", path=PATH, exc_info=error)
     return internal_error()
-
-
-def shown_request_id(request_id: object) -> object:
-    return None if request_id is NO_REQUEST_ID else request_id

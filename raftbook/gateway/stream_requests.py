@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, final
 import cbor2
 import msgspec
 from msgspec import UNSET
+from mypy_extensions import mypyc_attr
 
 from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.feed import AccountBalances, AccountOrders, Channel, market_channel
@@ -37,7 +38,7 @@ from raftbook.json_format import (
     fields_from_json,
     value_of_field,
 )
-from raftbook.json_format.form_reader import command_from_form
+from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import Form, form_of
 from raftbook.json_format.market import BALANCES, ORDERS
 from raftbook.vocabulary.commands import Command
@@ -81,10 +82,14 @@ class Request(NamedTuple):
 
 
 @final
+@mypyc_attr(acyclic=True)
 class CommandRequest:
-    """A command, and how long to wait for its report. `request_id` and `encoding` are as in Request."""
+    """A command, and how long to wait for its report.
 
-    __slots__ = ("canceled", "command", "encoding", "request_id", "wait_s", "waits_until")
+    `request_id` is sent back: in JSON its text, as bytes; in CBOR its value. It is null if the frame has none.
+    """
+
+    __slots__ = ("canceled", "command", "encoding", "request_id", "wait_s")
 
     def __init__(self, command: Command, wait_s: float, request_id: object, encoding: Encoding) -> None:
         self.command = command
@@ -93,8 +98,6 @@ class CommandRequest:
         self.encoding = encoding
         self.canceled: tuple[OrderEvent, ...] = ()
         """The orders that were canceled before a `cancel_all`, for its report."""
-        self.waits_until = 0.0
-        """A time of the loop. It is set when the node has taken the command."""
 
 
 _FRAME: Final[Any] = msgspec.defstruct(
@@ -105,6 +108,11 @@ _FRAME: Final[Any] = msgspec.defstruct(
 )
 _ORDER_FRAMES: Final[Any] = reduce(or_, [form_of(op, _FRAME) for op in ("new", "cancel", "replace")])
 _decode_order_frame: Final = msgspec.json.Decoder(_ORDER_FRAMES).decode
+_ID_AT: Final[int] = _FRAME.__struct_fields__.index("request_id")
+# Compiled, a module's own Final is found at once. Other names are looked up each time.
+_JSON: Final = Encoding.JSON
+_random_id: Final = random_client_order_id
+_values_of: Final = msgspec.structs.astuple
 
 
 def read_plain_command(data: bytes) -> CommandRequest | None:
@@ -116,10 +124,20 @@ def read_plain_command(data: bytes) -> CommandRequest | None:
         return None
     try:
         form = _decode_order_frame(data)
-        command = command_from_form(form, random_client_order_id)
-        return CommandRequest(command, _known_wait_s(form.wait, form.wait_s), _kept_id(form.request_id), Encoding.JSON)
+        given = _values_of(form)
+        command = command_from_values(type(form), given, _random_id)
+        wait, wait_s = given[_ID_AT + 1], given[_ID_AT + 2]
+        wait_s = _USUAL_WAIT_S if wait is None and wait_s is None else _known_wait_s(wait, wait_s)
+        request_id = _id_text(given[_ID_AT])
     except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError):
         return None
+    return CommandRequest(command, wait_s, request_id, _JSON) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
+
+
+def _id_text(request_id: Any) -> bytes:
+    """Of Raw JSON."""
+    text: bytes = b"null" if request_id is NO_REQUEST_ID else b"" + request_id
+    return text
 
 
 def _kept_id(request_id: object) -> object:
@@ -141,6 +159,7 @@ def _wait_s(wait: object, wait_s: object) -> float:
 
 
 _known_wait_s: Final = lru_cache(maxsize=64)(_wait_s)
+_USUAL_WAIT_S: Final = _wait_s(None, None)
 
 
 def read_request(data: bytes, encoding: Encoding) -> Request:
@@ -184,7 +203,13 @@ def read_command(request: Request, admit: Admit | None = None) -> CommandRequest
     """The command of a request. Raises InvalidCommandError, or a 400 problem."""
     fields, wait_s = command_fields(request)
     command = command_from_fields(request.op, fields, generate_client_order_id=random_client_order_id, admit=admit)
-    return CommandRequest(command, wait_s, request.request_id, request.encoding)
+    if request.encoding is _JSON:
+        return CommandRequest(command, wait_s, _id_text(request.request_id), _JSON)
+    return CommandRequest(command, wait_s, shown_request_id(request.request_id), request.encoding)
+
+
+def shown_request_id(request_id: object) -> object:
+    return None if request_id is NO_REQUEST_ID else request_id
 
 
 def command_fields(request: Request) -> tuple[dict[str, object], float]:

@@ -15,7 +15,7 @@ from starlette.websockets import WebSocket
 from raftbook.errors import BusyError, InvalidCommandError, ProblemError, RaftbookError
 from raftbook.feed import Channel
 from raftbook.gateway.responses import problem_json, problem_of, problem_response
-from raftbook.gateway.stream_commands import PATH, shown_request_id, unexpected
+from raftbook.gateway.stream_commands import PATH, unexpected
 from raftbook.gateway.stream_connection import FrameSocket, StreamConnection
 from raftbook.gateway.stream_requests import (
     NO_REQUEST_ID,
@@ -23,6 +23,7 @@ from raftbook.gateway.stream_requests import (
     channel_in,
     read_fields,
     read_request,
+    shown_request_id,
 )
 from raftbook.gateway.websocket_frames import Encoding
 from raftbook.json_format import OPERATIONS, Json

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from starlette.responses import Response
@@ -25,7 +25,7 @@ from raftbook.node.publisher import Report
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.commands import CancelAll, Command
 from raftbook.vocabulary.events import OrderEvent
-from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.types import NEWEST_LEVEL, Reason
 
 PART: Final = 1_000
 """How many commands of one request are entered at a time."""
@@ -123,8 +123,29 @@ def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> 
     return problem_response(problem, {**headers, "Location": where})
 
 
-def status_of(reports: Iterable[Report]) -> int:
-    return 202 if any(report.execution is None for report in reports) else 200
+def status_of(reports: Sequence[Report]) -> int:
+    """Of reports in the order of their submissions: if one is pending, the last one is."""
+    return 202 if reports and reports[-1].execution is None else 200
+
+
+def sorted_out(
+    service: NodeService, caller: Caller, elements: list[Command | InvalidCommandError]
+) -> tuple[list[Command], dict[int, Json]]:
+    """The commands that the caller may submit, and the reports of the other elements by their places."""
+    allowed: list[Command] = []
+    refusals: dict[int, Json] = {}
+    is_newest = service.state.exchange.feature_level == NEWEST_LEVEL
+    for place, element in enumerate(elements):
+        try:
+            if isinstance(element, RaftbookError):
+                raise element
+            caller.check_command(element)
+            if not is_newest:
+                service.check_level(element)
+            allowed.append(element)
+        except RaftbookError as error:
+            refusals[place] = refused_report(error)
+    return allowed, refusals
 
 
 def refused_report(error: RaftbookError) -> Json:

@@ -11,6 +11,7 @@ from struct import Struct
 from typing import Final
 
 import cbor2
+from librt.strings import BytesWriter
 
 from raftbook.gateway.media_types import CBOR, JSON
 from raftbook.gateway.slices import pieces_of
@@ -24,6 +25,7 @@ _LENGTH_OF_64_BITS: Final = 127
 _short_head: Final = Struct(">BB").pack
 _medium_head: Final = Struct(">BBH").pack
 _long_head: Final = Struct(">BBQ").pack
+_HEAD_WITHOUT_LENGTH: Final = _medium_head(_FINAL_TEXT, _LENGTH_OF_16_BITS, 0)
 
 
 class Encoding(Enum):
@@ -41,6 +43,21 @@ class Encoding(Enum):
 
 def text_frame(payload: bytes) -> bytes:
     return _frame(_FINAL_TEXT, payload)
+
+
+def begin_text_frame(out: BytesWriter) -> None:
+    """Empties `out`. Write the payload to it next, then call `end_text_frame`. This saves copies of the payload."""
+    out.truncate(0)
+    out.write(_HEAD_WITHOUT_LENGTH)
+
+
+def end_text_frame(out: BytesWriter) -> bytes:
+    size_bytes = len(out) - len(_HEAD_WITHOUT_LENGTH)
+    if not _LONGEST_SHORT < size_bytes < 1 << 16:
+        return text_frame(out.getvalue()[len(_HEAD_WITHOUT_LENGTH) :])
+    out[2] = size_bytes >> 8
+    out[3] = size_bytes & 0xFF
+    return out.getvalue()
 
 
 def frame_in_pieces(encoding: Encoding, message: Json) -> Generator[None, None, bytes]:

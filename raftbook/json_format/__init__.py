@@ -9,6 +9,7 @@
     numbers      exact decimal numbers
     iso_times    times as text
     report_text  events, orders and reports: their bytes -> JSON
+    pieces       numbers and texts as JSON, and JSON that is remembered
     shapes       how each of their fields looks in JSON
     views        events, orders, reports, trades, instruments, books and commands -> JSON objects
     market       snapshots and updates of feeds, and candles -> JSON objects

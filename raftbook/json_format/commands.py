@@ -16,13 +16,13 @@ from difflib import get_close_matches
 from functools import reduce
 from math import isfinite
 from operator import or_
-from typing import Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.fields import expected_of, invalid
-from raftbook.json_format.form_reader import command_from_form
+from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import FORMS, OPERATIONS, Admit, Form
 from raftbook.json_format.numbers import shown
 from raftbook.json_format.spellings import respelled
@@ -30,6 +30,9 @@ from raftbook.vocabulary.commands import COMMANDS, AddInstrument, Command
 
 MAX_COMMAND_JSON_BYTES: Final = 16_384
 """Longer input is refused before it is parsed. Every valid command is much shorter."""
+
+Source: TypeAlias = Any
+"""JSON as bytes, as a string or as `msgspec.Raw`. Compiled code would refuse Raw if this were their union."""
 
 _PLAIN_TYPES: Final = (str, int, float, Decimal, msgspec.Raw, type(None))
 _UNREADABLE: Final = ("unreadable",)
@@ -40,19 +43,20 @@ _COUNTS: Final = ("price_decimals", "quantity_decimals", "max_open_orders")
 _FIELD_NAMES: Final[Mapping[str, tuple[str, ...]]] = {
     op: tuple(dict.fromkeys((*COMMANDS[op]._fields, *form.__struct_fields__))) for op, form in FORMS.items()
 }
-_ALL_FIELD_NAMES: Final = ("op", *dict.fromkeys(name for names in _FIELD_NAMES.values() for name in names))
+_ALL_FIELD_NAMES: Final = ("op", *dict.fromkeys([name for names in _FIELD_NAMES.values() for name in names]))
 _EXPECTED_OPERATION: Final = f"one of {', '.join(OPERATIONS)}"
 
-_encoder = msgspec.json.Encoder()
-_any_form_decoder: msgspec.json.Decoder[Form] = msgspec.json.Decoder(reduce(or_, FORMS.values()))
+_values_of: Final = msgspec.structs.astuple
+_encoder: Final = msgspec.json.Encoder()
+_any_form_decoder: Final[msgspec.json.Decoder[Form]] = msgspec.json.Decoder(reduce(or_, FORMS.values()))
 _form_decoders: Final[Mapping[str, msgspec.json.Decoder[Form]]] = {
     op: msgspec.json.Decoder(form) for op, form in FORMS.items()
 }
-_fields_decoder = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 def command_from_json(
-    data: bytes | str | msgspec.Raw,
+    data: Source,
     op: str | None = None,
     *,
     generate_client_order_id: Callable[[], str] | None = None,
@@ -73,7 +77,7 @@ def command_from_json(
         return _read_command(spelled, op, generate_client_order_id, admit)
 
 
-def _in_own_words(data: bytes | msgspec.Raw, op: str | None) -> bytes | None:
+def _in_own_words(data: Source, op: str | None) -> bytes | None:
     """The same object with raftbook's names and values; None if that changes nothing."""
     try:
         fields = _fields_decoder.decode(data)
@@ -86,7 +90,7 @@ def _in_own_words(data: bytes | msgspec.Raw, op: str | None) -> bytes | None:
 
 
 def _read_command(
-    data: bytes | msgspec.Raw,
+    data: Source,
     op: str | None,
     generate_client_order_id: Callable[[], str] | None,
     admit: Admit | None,
@@ -103,10 +107,10 @@ def _read_command(
         named = _named_operation(data)
         known = _ALL_FIELD_NAMES if named is None else ("op", *_FIELD_NAMES[named])
         raise _explained(error, named, known) from error
-    return command_from_form(form, generate_client_order_id, admit)
+    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit)
 
 
-def _named_operation(data: bytes | msgspec.Raw) -> str | None:
+def _named_operation(data: Source) -> str | None:
     """The `op` of `data`; None if it is missing or unknown."""
     try:
         op = value_of_field(_fields_decoder.decode(data).get("op"))
@@ -153,7 +157,7 @@ def _is_plain(value: object) -> bool:
     return isinstance(value, _PLAIN_TYPES) and not (isinstance(value, float) and not isfinite(value))
 
 
-def fields_from_json(data: bytes | str) -> dict[str, msgspec.Raw]:
+def fields_from_json(data: bytes | str) -> dict[str, Source]:
     """The fields of one JSON object, each still in its own JSON, so that numbers stay exact.
 
     Callers that have additional fields take them out, and pass the rest to `command_from_fields`.
@@ -186,7 +190,7 @@ def parse_instrument_spec(text: str) -> AddInstrument:
     symbol, *assignments = text.split(",")
     fields: dict[str, object] = {"symbol": symbol.strip()}
     for assignment in assignments:
-        name, equals, value = (part.strip() for part in assignment.partition("="))
+        name, equals, value = [part.strip() for part in assignment.partition("=")]
         if not equals or not name or not value:
             raise InvalidCommandError(
                 f"instrument {text!r}: {assignment!r} must be name=value; "
@@ -201,7 +205,7 @@ def parse_instrument_spec(text: str) -> AddInstrument:
     return command
 
 
-def _checked(data: bytes | str | msgspec.Raw) -> bytes | msgspec.Raw:
+def _checked(data: Source) -> Source:
     """`data` in UTF-8, if it is not too long."""
     try:
         encoded = data.encode() if isinstance(data, str) else data

@@ -15,7 +15,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number, shown
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Malformed
 from raftbook.vocabulary.fields import Accounts, Amount, Kind, Text, Whole, Word, expected, fields_of
-from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN, MOST_ACCOUNTS_OF_KEY, Number
+from raftbook.vocabulary.types import ALL_ACCOUNTS, CLIENT_ORDER_IDS, IDENTIFIER_PATTERN, MOST_ACCOUNTS_OF_KEY, Number
 
 DEFAULT_ACCOUNT: Final = "default"
 MAX_VALID_FOR_S: Final = 86_400
@@ -36,13 +36,14 @@ class FieldReader:
     Names, words, prices and quantities come again and again, so it remembers those that were valid.
     """
 
-    __slots__ = ("_is_amount", "_kind", "_known", "_match", "_may_be_null", "_name", "_repeats")
+    __slots__ = ("_is_amount", "_is_order_name", "_kind", "_known", "_match", "_may_be_null", "_name", "_repeats")
 
     def __init__(self, name: str, kind: Kind, *, may_be_null: bool) -> None:
         self._name = name
         self._kind = kind
         self._may_be_null = may_be_null
         self._is_amount = isinstance(kind, Amount)
+        self._is_order_name = name == "client_order_id"
         self._repeats = isinstance(kind, (Amount, Word)) or name in ("symbol", "account")
         self._known: dict[object, object] = {}
         self._match: Callable[[str], object] | None = (
@@ -51,6 +52,10 @@ class FieldReader:
 
     def read(self, value: Any) -> object:
         """The value in the command. Raises InvalidCommandError, which names the field."""
+        if self._is_order_name:
+            text: str = value
+            if CLIENT_ORDER_IDS.allows(text.encode()):
+                return text
         if not self._repeats:
             return self._checked(value)
         if self._is_amount:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final, final
 
 from msgspec import UNSET
-from msgspec.structs import astuple
+from mypy_extensions import i64
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
@@ -31,28 +31,34 @@ class _FormReader:
             FieldReader(name, kind, may_be_null=is_optional or (command, name) in HAVE_DEFAULTS)
             for name, kind, is_optional, _ in declared
         ]
-        self.first = form.__struct_fields__.index(declared[0].name)
+        self.first: i64 = form.__struct_fields__.index(declared[0].name)
         """Where the fields of the command begin among those of the form. They stand together and in the same order."""
 
 
 _READERS: Final[dict[type[Form], _FormReader]] = {}
 # Compiled, a module's own Final is found at once. Other names are looked up each time.
 _UNSET: Final[object] = UNSET
-_values_of: Final = astuple
+_LIMIT: Final = OrderType.LIMIT
+_MARKET: Final = OrderType.MARKET
 _new_tuple: Final[Any] = tuple.__new__
 _SYMBOL: Final = FieldReader("symbol", SYMBOL.kind, may_be_null=False)
 
 
-def command_from_form(
-    form: Form, generate_client_order_id: Callable[[], str] | None, admit: Admit | None = None
+def command_from_values(
+    form: type[Form],
+    given: tuple[Any, ...],
+    generate_client_order_id: Callable[[], str] | None,
+    admit: Admit | None = None,
 ) -> Command:
-    """The command of a form. Raises InvalidCommandError. Without `admit`, it refuses every condition."""
-    reader = _READERS.get(type(form))
+    """The command of a form whose fields have these values.
+
+    Raises InvalidCommandError. Without `admit`, it refuses every condition.
+    """
+    reader = _READERS.get(form)
     if reader is None:
-        reader = _READERS[type(form)] = _FormReader(type(form))
-    given = _values_of(form)
-    index = reader.first
+        reader = _READERS[form] = _FormReader(form)
     values: list[Any] = [None] * len(reader.fields)
+    index: i64 = reader.first
     for field in reader.fields:
         value = given[index]
         if value is not None and value is not _UNSET:
@@ -67,9 +73,10 @@ def command_from_form(
     # What `command(*values)` does, in half the time.
     made: Command = _new_tuple(reader.command, values)
     symbol = given[index] if index < len(given) else None
-    if form.valid_for_s is None and symbol is None:
+    valid_for_s = given[0]  # Every form begins with it.
+    if valid_for_s is None and symbol is None:
         return made
-    return _admitted(made, Conditions(form.valid_for_s, symbol), admit)
+    return _admitted(made, Conditions(valid_for_s, symbol), admit)
 
 
 def _complete_order(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
@@ -92,9 +99,9 @@ def _complete_order(values: list[Any], generate_client_order_id: Callable[[], st
     if spend is not None:
         values[7] = Number(0, 0)
     if values[4] is None:
-        values[4] = OrderType.LIMIT if spend is None else OrderType.MARKET
+        values[4] = _LIMIT if spend is None else _MARKET
     if values[5] is None:
-        is_market = values[4] is OrderType.MARKET
+        is_market = values[4] is _MARKET
         values[5] = TimeInForce.GTD if values[12] is not None else TimeInForce.IOC if is_market else TimeInForce.GTC
     values[8] = values[8] or False
 

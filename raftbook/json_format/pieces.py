@@ -28,7 +28,10 @@ def write_whole(out: BytesWriter, number: i64) -> None:
         out.write(_WHOLE[number])
     else:
         above = number // 10_000
-        write_whole(out, above)
+        if above < 10_000:
+            out.write(_WHOLE[above])
+        else:
+            write_whole(out, above)
         write_i32_le(out, read_i32_le(_FOUR_DIGITS, 4 * (number - above * 10_000)))
 
 

@@ -433,8 +433,8 @@ class Member:
             # What comes while the disk is busy could not be committed any sooner: it waits, and shares few entries.
             while not self._folder.wal.is_writing and (runs := self._sequencer.pack(self.intake, self.raft.in_flight)):
                 self.raft.propose(encode_entry(self._agreed_clock_ns(), runs))
-            next_expiry, now = self.state.exchange.next_expiry, self._agreed_clock_ns()
-            if next_expiry is not None and now >= next_expiry and self.raft.in_flight == 0:
+            next_expiry = self.state.exchange.next_expiry
+            if next_expiry is not None and self.raft.in_flight == 0 and (now := self._agreed_clock_ns()) >= next_expiry:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
                 # has expired up to log time. So this entry settles it, and no second one is logged.
                 self.raft.propose(encode_entry(now, []))

@@ -73,6 +73,8 @@ class Room:
 
     def check(self, connected: Sequence[str], voters: Voters, *, is_voter: bool) -> None:
         """Raises StorageFullError if nothing new should be taken. `is_voter`: of this member."""
+        if self.has_room and not self._full_peers:
+            return
         has_alternative = not self._majority_lacks_room(connected, voters, is_voter=is_voter)
         if not self.has_room:
             advice = ", or submit to another node" if has_alternative else ""

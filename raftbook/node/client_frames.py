@@ -18,6 +18,9 @@ _MASKED: Final = 0x80
 _LENGTH_OF_16_BITS: Final = 126
 _LENGTH_OF_64_BITS: Final = 127
 _MASK_BYTES: Final = 4
+# Compiled, a module's own Final is found at once. Other names are looked up each time.
+_unmasked: Final = apply_mask
+_is_ascii: Final = bytes.isascii
 
 
 class PlainFrames(NamedTuple):
@@ -47,8 +50,8 @@ def read_plain_frames(data: bytes, at: int) -> PlainFrames:
         at = begin + length
         if at > size:
             break
-        payload = apply_mask(data[begin:at], data[mask:begin])
-        if not payload.isascii():  # It may not be UTF-8.
+        payload = _unmasked(data[begin:at], data[mask:begin])
+        if not _is_ascii(payload):  # It may not be UTF-8.
             break
         payloads.append(payload)
         ends.append(at)

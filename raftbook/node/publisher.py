@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
+
+from mypy_extensions import i64, mypyc_attr
 
 from raftbook.errors import NotHeldError, NotReadyError
 from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Execution
@@ -18,6 +20,7 @@ from raftbook.vocabulary.types import NO_ORIGIN
 
 
 @final
+@mypyc_attr(acyclic=True)
 class Report:
     """What became of one submission; `execution` is None while it is pending."""
 
@@ -28,6 +31,18 @@ class Report:
         self.origin = origin
         self.sequence = sequence
         self.execution = execution
+
+
+@final
+class _Listener:
+    """`call` has yet to hear of the submissions from `first` to before `end`."""
+
+    __slots__ = ("call", "end", "first")
+
+    def __init__(self, first: int, end: int, call: Callable[[Sequence[Report]], None]) -> None:
+        self.first = first
+        self.end = end
+        self.call = call
 
 
 _Waiter = tuple[int, int, int, "asyncio.Future[list[Report] | None]"]
@@ -42,7 +57,7 @@ def _give_up(future: asyncio.Future[list[Report] | None]) -> None:
         future.set_result(None)
 
 
-def _reports_of(result: EntryResult, run: ExecutedRun, first: int, end: int) -> list[Report]:
+def _reports_of(result: EntryResult, run: ExecutedRun, first: i64, end: i64) -> list[Report]:
     """Of the run's executions from `first` to before `end`."""
     return [Report(run.origin, run.first_sequence + at, result.execution(run, at)) for at in range(first, end)]
 
@@ -59,7 +74,8 @@ class Publisher:
         self._held_count = 0
         self._waiters: dict[str, list[_Waiter]] = {}
         """By origin: who waits until so many of its submissions are executed."""
-        self._listeners: dict[str, dict[int, Callable[[Sequence[Report]], None]]] = {}
+        self._listeners: dict[str, OrderedDict[int, _Listener]] = {}
+        """By origin and first sequence, the lowest first."""
         self._tickets = 0
 
     # What the log tells.
@@ -75,7 +91,7 @@ class Publisher:
                 self._origins.append(origin)
                 self._held_count += run.count
                 if origin in self._listeners:
-                    self._tell(origin, _reports_of(result, run, 0, run.count))
+                    self._tell_run(result, run)
         self._wake_submitters(watermarks)
         while self._origins and self._held_count - self._runs[self._origins[0]][0][1].count >= self._reports_kept:
             self._forget_oldest_run()
@@ -85,29 +101,26 @@ class Publisher:
 
     def restored(self, watermarks: Mapping[str, int]) -> None:
         self._wake_submitters(watermarks)
-        for origin, listeners in list(self._listeners.items()):
-            watermark = watermarks.get(origin, 0)
-            self._tell(origin, [Report(origin, sequence, None) for sequence in listeners if sequence <= watermark])
+        for origin in list(self._listeners):
+            for due in self._due(origin, watermarks.get(origin, 0) + 1):
+                due.call([Report(origin, sequence, None) for sequence in range(due.first, due.end)])
 
-    def _tell(self, origin: str, executed: list[Report]) -> None:
-        """What is in a row of one listener's it hears at once."""
+    def _tell_run(self, result: EntryResult, run: ExecutedRun) -> None:
+        for due in self._due(run.origin, run.first_sequence + run.count):
+            due.call(_reports_of(result, run, due.first - run.first_sequence, due.end - run.first_sequence))
+
+    def _due(self, origin: str, end: int) -> list[_Listener]:
+        """Takes what listeners wait for before the sequence `end`."""
         listeners = self._listeners[origin]
-        told: Callable[[Sequence[Report]], None] | None = None
-        reports: list[Report] = []
-        take = listeners.pop
-        for report in executed:
-            listener = take(report.sequence, None)
-            if listener is None:
-                continue
-            if listener is not told:
-                if told is not None:
-                    told(reports)
-                told, reports = listener, []
-            reports.append(report)
-        if told is not None:
-            told(reports)
+        due: list[_Listener] = []
+        while listeners and (listener := next(iter(listeners.values()))).first < end:
+            due.append(_Listener(listener.first, min(end, listener.end), listener.call))
+            listener.first = end
+            if listener.end <= end:
+                listeners.popitem(last=False)
         if not listeners:
             del self._listeners[origin]
+        return due
 
     def _forget_oldest_run(self) -> None:
         origin = self._origins.popleft()
@@ -176,20 +189,19 @@ class Publisher:
     def listen(
         self, origin: str, first_sequence: int, count: int, listener: Callable[[Sequence[Report]], None]
     ) -> None:
-        """`listener` is called with the reports of `count` submissions, which are not executed yet, as they are: with
-        those of an entry together, and once for each submission.
+        """`listener` gets the reports of `count` submissions that are not executed yet, those of an entry together.
 
-        Its execution is None where a snapshot has it, so that it is not held here. Without a task, a future or a timer
-        for each: that is what most orders come by. The listener must not raise.
+        They must come after all others of the origin that have a listener. A report has no execution if a snapshot
+        covers it. The listener must not raise. Most orders come this way: without a task, a future or a timer.
         """
-        listeners = self._listeners.setdefault(origin, {})
-        for sequence in range(first_sequence, first_sequence + count):
-            listeners[sequence] = listener
+        if origin not in self._listeners:
+            self._listeners[origin] = OrderedDict()
+        self._listeners[origin][first_sequence] = _Listener(first_sequence, first_sequence + count, listener)
 
-    def stop_listening(self, origin: str, sequence: int) -> None:
-        """Nobody waits for this one any more."""
+    def stop_listening(self, origin: str, first_sequence: int) -> None:
+        """Undo the `listen` that began with this sequence."""
         listeners = self._listeners.get(origin)
-        if listeners is not None and listeners.pop(sequence, None) is not None and not listeners:
+        if listeners is not None and listeners.pop(first_sequence, None) is not None and not listeners:
             del self._listeners[origin]
 
     async def wait_for_reports(

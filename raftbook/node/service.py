@@ -364,9 +364,9 @@ class NodeService:
         self._publisher.listen(self._member.origin, first_sequence, len(commands), reported)
         return first_sequence
 
-    def stop_waiting(self, sequence: int) -> None:
-        """Nobody waits any more for the report of this submission of this node."""
-        self._publisher.stop_listening(self._member.origin, sequence)
+    def stop_waiting(self, first_sequence: int) -> None:
+        """Nobody waits any more for the reports of the `enter` that returned this sequence."""
+        self._publisher.stop_listening(self._member.origin, first_sequence)
 
     def _take(self, commands: Sequence[Command], encoded: Sequence[tuple[str, bytes]]) -> int:
         try:

@@ -1,6 +1,7 @@
 """The ordered log: PySyncObj's Raft, made safe, behind a small interface.
 
-    raft_core            PySyncObj itself: the only file that imports it and knows its private names
+    syncobj              PySyncObj without the parts that are replaced: the only file that imports it
+    raft_core            what is left of it, under plain names
     guard                pure decisions: what of an append may reach the core, what an answer may claim
     elections            pre-vote, vote counting, who may vote, and how a leader hands over
     replicator           what the leader sends to each follower, and what their answers mean

@@ -52,7 +52,7 @@ class Outbox:
             self._transport.send(peer, message)
 
     def forget(self, peer: str) -> None:
-        self._held = deque(held for held in self._held if held[1] != peer)
+        self._held = deque([held for held in self._held if held[1] != peer])
 
 
 def _says_no_less(message: Message, held: Message) -> bool:

@@ -21,9 +21,9 @@ from raftbook.feed import AccountBalances, AccountOrders, Channel
 from raftbook.gateway.body import json_from_cbor
 from raftbook.gateway.query import SUBMISSION_WAIT_S, malformed
 from raftbook.gateway.responses import problem_json
-from raftbook.gateway.stream_commands import shown_request_id, unexpected
+from raftbook.gateway.stream_commands import unexpected
 from raftbook.gateway.stream_connection import FrameSocket
-from raftbook.gateway.stream_requests import Request, command_fields
+from raftbook.gateway.stream_requests import Request, command_fields, shown_request_id
 from raftbook.gateway.stream_session import StreamServer, StreamSession
 from raftbook.gateway.websocket_frames import Encoding
 from raftbook.json_format import Json, command_to_json, fields_from_json

@@ -7,14 +7,14 @@ commands of older releases are still valid. A form that is longer than needed is
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, final
 
 from librt.strings import BytesWriter
+from mypy_extensions import i64
 
 from raftbook.vocabulary.cbor import ARRAY, load, write_head, write_item
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
-    FIELD_COUNTS,
     FIRST_LEVELS,
     UNKNOWN_TYPE,
     Command,
@@ -42,22 +42,35 @@ _WITH_SPEND: Final = 15
 """The number of fields of a new order with `spend` and no later field."""
 _NO_QUANTITY: Final = [0, 0]
 _FIELDS: Final = [() if kind is Malformed else fields_of(kind) for kind in COMMAND_CLASSES]
-_FORMS: Final = {
-    kind: (number, field_counts(kind)[0] - 1) for number, kind in enumerate(COMMAND_CLASSES) if kind is not Malformed
-}
-"""The number of each type, and the place of `not_after` among its fields."""
+
+
+@final
+class _Form:
+    """Of one type of command: its number, and how many fields it may have, the fewest first."""
+
+    __slots__ = ("counts", "number")
+
+    def __init__(self, number: int, counts: list[int]) -> None:
+        self.number = number
+        self.counts = counts
+
+    def count_of(self, fields: tuple[Any, ...]) -> i64:
+        least: i64 = self.counts[0]
+        count: i64 = len(fields)
+        while count > least and fields[count - 1] is None:
+            count -= 1
+        for possible in self.counts:
+            if possible >= count:
+                return possible
+        return count
+
+
+_FORMS: Final = {kind: _Form(number, [*field_counts(kind)]) for number, kind in enumerate(COMMAND_CLASSES)}
 
 
 def field_count(command: Command) -> int:
     """How many fields the log has of this command: those that came later only if one of them is set."""
-    counts = FIELD_COUNTS.get(type(command))
-    count = len(command)
-    if counts is not None:
-        while count > counts[0] and command[count - 1] is None:
-            count -= 1
-        while count not in counts:
-            count += 1
-    return count
+    return _FORMS[type(command)].count_of(command)
 
 
 def encode_command(command: Command, default_not_after: int | None = None) -> bytes:
@@ -65,18 +78,18 @@ def encode_command(command: Command, default_not_after: int | None = None) -> by
 
     `default_not_after` is used if the command has no `not_after`. To encode a Malformed is a programmer's mistake.
     """
-    number, not_after_at = _FORMS[type(command)]
+    form = _FORMS[type(command)]
+    assert form.number > 0, "a Malformed has no encoding"
     fields: tuple[Any, ...] = command
-    count = field_count(command)
+    count = form.count_of(fields)
+    not_after_at: i64 = form.counts[0] - 1
     out = BytesWriter()
     write_head(out, ARRAY, 2 + count)
     out.append(COMMAND_VERSION)
-    out.append(number)
+    out.append(form.number)
     for index in range(count):
-        field = fields[index]
-        if field is None and index == not_after_at:
-            field = default_not_after
-        write_item(out, field)
+        field: object = fields[index]
+        write_item(out, default_not_after if field is None and index == not_after_at else field)
     return out.getvalue()
 
 

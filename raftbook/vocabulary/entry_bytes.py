@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, UNSIGNED, CborReader, encode_item, size_of_string
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import Entry, Run
-from raftbook.vocabulary.types import MAX_INTEGER
+from raftbook.vocabulary.types import MAX_INTEGER, TextCheck
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -22,6 +22,7 @@ ENTRY_VERSION: Final = 1
 
 ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,64}", re.ASCII)
 """Shape of an origin (a node's id and its start number); match it with `fullmatch`."""
+_ORIGINS: Final = TextCheck(ORIGIN_PATTERN)
 
 
 class RawRun(NamedTuple):
@@ -79,12 +80,12 @@ def read_entry(raw: bytes) -> EntryPlaces | None:
 def _read_run(reader: CborReader) -> RunPlaces:
     if reader.head(ARRAY) != 3:
         raise ValueError("a run is an array of three")
-    origin = reader.text_bytes().decode("ascii")
+    origin = reader.text_bytes()
     first_sequence, count = reader.head(UNSIGNED), reader.head(ARRAY)
-    if ORIGIN_PATTERN.fullmatch(origin) is None or not 1 <= first_sequence <= MAX_INTEGER - count:
+    if not _ORIGINS.allows(origin) or not 1 <= first_sequence <= MAX_INTEGER - count:
         raise ValueError("not an origin, or sequences that are out of range")
     raw, at = reader.raw, reader.at
-    run = RunPlaces(origin, first_sequence, at, [])
+    run = RunPlaces(origin.decode(), first_sequence, at, [])
     ends = run.ends
     while count > 0:
         count -= 1

@@ -47,24 +47,25 @@ def write_integer(out: BytesWriter, value: i64) -> None:
     """An integer from 0 on. Writes nil if `value` is NONE."""
     # librt's functions take variables of type int: compiled code then calls C and not Python. The integers that they
     # write have a sign, which is the highest bit.
-    if value < 0:
-        out.append(NIL)
-    elif value < 0x80:
-        short: int = value
-        out.append(short)
-    elif value < 0x1_0000:
-        if value < 0x100:
-            byte: int = value
-            out.append(0xCC)
-            out.append(byte)
+    number: int = value
+    if value < 0x80:
+        if value < 0:
+            out.append(NIL)
         else:
-            signed: int = value - 2 * (value & 0x8000)
-            out.append(0xCD)
-            write_i16_be(out, signed)
+            out.append(number)
+    elif value < 0x100:
+        out.append(0xCC)
+        out.append(number)
+    elif value < 0x1_0000:
+        if value >= 0x8000:
+            number -= 0x1_0000
+        out.append(0xCD)
+        write_i16_be(out, number)
     elif value < 0x1_0000_0000:
-        wide: int = value - 2 * (value & 0x8000_0000)
+        if value >= 0x8000_0000:
+            number -= 0x1_0000_0000
         out.append(0xCE)
-        write_i32_be(out, wide)
+        write_i32_be(out, number)
     else:
         out.append(0xCF)
         write_i64_be(out, value)
@@ -161,7 +162,7 @@ def write_malformed(out: BytesWriter, command: Malformed) -> None:
 
 # --- Single fields, read where they stand ----------------------------------------------------------------------------
 
-_SIZES: Final = bytes([1] * 0xA0 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
+_SIZES: Final = [1] * 0xA0 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32
 """The size of a number, a word or a short text, by its first byte. It is 0 for a longer text."""
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from enum import IntEnum, StrEnum
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, final
 
 from raftbook.vocabulary import codes
 
@@ -107,6 +107,25 @@ CLOSED_ORDERS_KEPT: Final = 10_000
 """At feature level 1, the exchange remembers so many closed orders of each account, to recognize repeated submissions.
 From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together (engine/closed_orders.py).
 """
+
+
+@final
+class TextCheck:
+    """Checks texts against a pattern of the form `[…]{1,n}`, in a third of the time that the pattern takes."""
+
+    __slots__ = ("_longest", "_table")
+
+    def __init__(self, pattern: re.Pattern[str]) -> None:
+        self._longest = int(pattern.pattern.rpartition("{1,")[2].removesuffix("}"))
+        self._table = bytes([byte if pattern.fullmatch(chr(byte)) else byte ^ 1 for byte in range(256)])
+        """It changes exactly the characters that the pattern does not allow."""
+
+    def allows(self, text: bytes) -> bool:
+        return 0 < len(text) <= self._longest and text.translate(self._table) == text
+
+
+IDENTIFIERS: Final = TextCheck(IDENTIFIER_PATTERN)
+CLIENT_ORDER_IDS: Final = TextCheck(CLIENT_ORDER_ID_PATTERN)
 
 
 class _LabelledEnum(IntEnum):

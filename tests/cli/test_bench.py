@@ -367,8 +367,8 @@ def test_wrong_usage_is_refused_in_a_sentence(arguments, words):
 
 
 def test_what_is_compared_with_is_the_original():
-    """raftbook's `raft_core` changes PySyncObj for the whole process that imports it."""
+    """raftbook's `replication.syncobj` changes PySyncObj for the whole process that imports it."""
     code = "import raftbook_bench.processes, raftbook_bench.stock_node, sys; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert "pysyncobj" in loaded.stdout.split()
-    assert "raftbook.replication.raft_core" not in loaded.stdout.split()
+    assert "raftbook.replication.syncobj" not in loaded.stdout.split()

@@ -74,6 +74,22 @@ async def test_who_waits_less_long_is_told_earlier(market, client):
     ]
 
 
+async def test_commands_that_were_answered_as_pending_make_room_and_get_no_second_answer():
+    async with open_stream_market(max_outstanding_per_connection=2) as market, open_stream(market.url) as client:
+        market.service.stall()
+        for number, wait_s in enumerate((0, 60)):
+            await client.say("new", **order(f"b{number}"), request_id=number, wait_s=wait_s)
+        assert (await client.hear())["request_id"] == 0
+        await client.say("new", **order("b2"), request_id=2)
+        await market.service.has_taken(4)
+        market.service.resume()
+        answers = [await client.hear() for _ in range(2)]
+        assert [(answer["request_id"], answer["report"]["status"]) for answer in answers] == [
+            (1, "accepted"),
+            (2, "accepted"),
+        ]
+
+
 async def test_what_a_snapshot_has_executed_is_an_error_that_says_where_to_look(market, client):
     market.service.stall()
     await client.say("new", **order(), request_id=1)

@@ -8,8 +8,8 @@ import pytest
 
 from raftbook.member.member import Member, MemberSettings
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.raft_core import use_clock
 from raftbook.replication.sequencer import SequencerLimits
+from raftbook.replication.syncobj import use_clock
 from raftbook.simulation.disk import SimulatedDisk
 from raftbook.vocabulary import encode_command, split_entry
 from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder, Tick

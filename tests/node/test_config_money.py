@@ -103,6 +103,6 @@ def test_a_cluster_that_begins_at_level_1_says_once_that_it_refused_the_money():
     run = Run(CONFIGURATION_ORIGIN, 1, config.founding_commands)
     with capture_logs() as lines:
         for level in (1, NEWEST_LEVEL):
-            log_refused_configuration(Exchange(feature_level=level).apply(1, Entry(0, (run,))))
+            log_refused_configuration(Exchange(feature_level=level).execute_entry(1, Entry(0, (run,))))
     assert [(line["refused"], line["log_index"]) for line in lines] == [(len(config.founding_commands), 1)]
     assert "raftbook cluster upgrade" in lines[0]["fix"]

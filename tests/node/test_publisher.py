@@ -127,15 +127,31 @@ async def test_what_an_entry_did_by_itself_answers_nobody_and_is_not_kept():
 
 def test_a_listener_is_told_of_each_submission_once_as_it_is_executed():
     node, told = Node(), []
-    node.publisher.listen("a", 1, 3, told.extend)
+    node.publisher.listen("a", 1, 3, told.append)
+    node.publisher.listen("a", 5, 2, told.append)
     node.execute("b", 1, 2)
     (first,) = node.execute("a", 1)
-    assert fields(told) == [("a", 1, first)]
-    node.publisher.stop_listening("a", 2)
-    _, third = node.execute("a", 2, 3)
-    assert fields(told[1:]) == [("a", 3, third)]
+    second, third, _, fifth = node.execute("a", 2, 3, 4, 5)
+    sixth, _ = node.execute("a", 6, 7)
+    assert [fields(reports) for reports in told] == [
+        [("a", 1, first)],
+        [("a", 2, second), ("a", 3, third)],
+        [("a", 5, fifth)],
+        [("a", 6, sixth)],
+    ]
     assert node.publisher._listeners == {}
-    node.publisher.stop_listening("a", 3)
+
+
+def test_a_listener_that_has_stopped_is_told_no_more():
+    node, told = Node(), []
+    node.publisher.listen("a", 1, 3, told.extend)
+    node.publisher.listen("a", 4, 1, told.extend)
+    node.execute("a", 1)
+    node.publisher.stop_listening("a", 1)
+    node.execute("a", 2, 3, 4)
+    assert [report.sequence for report in told] == [1, 4]
+    assert node.publisher._listeners == {}
+    node.publisher.stop_listening("a", 4)
 
 
 def test_a_listener_is_told_what_a_snapshot_covers_without_its_execution():

@@ -10,12 +10,13 @@ import pytest
 from pysyncobj import SyncObj
 
 from raftbook.errors import ConfigError
-from raftbook.replication import raft_core
+from raftbook.replication import syncobj
 from raftbook.simulation.cluster import SimulatedCluster
 
 
-def test_every_private_name_that_the_file_uses_is_there():
-    tree = ast.parse(Path(raft_core.__file__).read_text())
+def test_every_private_name_that_is_used_is_there():
+    folder = Path(syncobj.__file__).parent
+    tree = ast.parse((folder / "raft_core.py").read_text() + (folder / "syncobj.py").read_text())
     used = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
     used |= {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)}
     private = {name for name in used if name.startswith("_SyncObj__")}
@@ -26,13 +27,13 @@ def test_every_private_name_that_the_file_uses_is_there():
 
 
 def test_another_version_is_refused(monkeypatch):
-    monkeypatch.setattr(raft_core, "version", lambda _name: "0.3.18")
+    monkeypatch.setattr(syncobj, "version", lambda _name: "0.3.18")
     with pytest.raises(ConfigError, match=r"pip install pysyncobj==0\.3\.17"):
-        raft_core.check_version()
+        syncobj.check_version()
 
 
 def test_the_core_reads_the_very_clock_that_the_node_reads():
     """Its own one is not corrected by NTP: after a day the two differ by more than an election takes."""
-    clock = raft_core.use_clock(time.monotonic)
-    raft_core.use_clock(clock)
+    clock = syncobj.use_clock(time.monotonic)
+    syncobj.use_clock(clock)
     assert clock is time.monotonic

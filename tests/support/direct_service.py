@@ -81,6 +81,7 @@ class DirectService:
         self._passed_ns = 0
         self._executes = asyncio.Event()
         self._executes.set()
+        self._entered: dict[int, range] = {}
         self._listeners: dict[int, Callable[[Sequence[Report]], None]] = {}
 
     @property
@@ -168,7 +169,8 @@ class DirectService:
 
     def enter(self, commands: Sequence[Command], on_reports: Callable[[Sequence[Report]], None]) -> int:
         first = self._take(commands)
-        self._listeners.update(dict.fromkeys(range(first, first + len(commands)), on_reports))
+        self._entered[first] = range(first, first + len(commands))
+        self._listeners.update(dict.fromkeys(self._entered[first], on_reports))
         if self._executes.is_set():
             asyncio.get_running_loop().call_soon(self._execute_waiting)
         return first
@@ -178,8 +180,9 @@ class DirectService:
         self._take([command])
         self._execute_waiting()
 
-    def stop_waiting(self, sequence: int) -> None:
-        self._listeners.pop(sequence, None)
+    def stop_waiting(self, first_sequence: int) -> None:
+        for sequence in self._entered.pop(first_sequence):
+            self._listeners.pop(sequence, None)
 
     def _take(self, commands: Sequence[Command]) -> int:
         if self.busy_answers > 0:
