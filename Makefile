@@ -72,11 +72,12 @@ compiled: .venv/ready interpreted
 interpreted:
 	rm -f *.so raftbook/*.so raftbook/*/*.so
 
-# Runs the tests of what is compiled (the engine, its log format, an order's way in and its report's way out) and of market
-# data, which is made from the engine's events.
+# Runs the tests of what is compiled (the engine, its log format, an order's way in and out, the decisions of Raft) and of
+# market data, which is made from the engine's events.
 test-compiled: compiled
 	$(BIN)/python -m pytest --numprocesses 2 tests/engine tests/market_data tests/offline tests/simulation \
-		tests/intake tests/gateway tests/feed tests/history tests/node/test_client_frames.py tests/node/test_publisher.py \
+		tests/intake tests/member tests/replication/test_raft_node.py \
+		tests/gateway tests/feed tests/history tests/node/test_client_frames.py tests/node/test_publisher.py \
 		tests/test_codec.py tests/test_compiled.py tests/test_json_format.py \
 		tests/test_report_text.py tests/test_state_machine.py
 

@@ -59,7 +59,6 @@ COMPILED: Final = (
     "raftbook/member/member.py",
     "raftbook/member/replica.py",
     "raftbook/member/room.py",
-    "raftbook/replication/guard.py",
     "raftbook/replication/journal.py",
     "raftbook/replication/outbox.py",
     "raftbook/replication/raft_core.py",

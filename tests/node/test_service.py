@@ -22,6 +22,7 @@ from raftbook.replication.messages import WallClock as WallClockMessage
 from raftbook.replication.storage_space import StorageFigures
 from raftbook.vocabulary.commands import AddInstrument, AddNode, NewOrder, RaiseLevel, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
+from tests.support.compiled import replaces_names
 from tests.support.small_file_system import fill, small_file_system
 
 if TYPE_CHECKING:
@@ -110,6 +111,7 @@ async def test_configured_instruments_come_before_orders_that_wait_already(tmp_p
     await service.stop()
 
 
+@replaces_names
 async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, monkeypatch):
     service, peers, failures = make_service(tmp_path, 1)
     done: list[str] = []
@@ -273,6 +275,7 @@ async def test_a_clock_that_was_ahead_once_does_not_make_every_later_order_late(
     await service.stop()
 
 
+@replaces_names
 async def test_an_idle_node_sleeps(tmp_path, monkeypatch):
     service, _peers, failures = make_service(tmp_path, 1)
     steps: list[None] = []

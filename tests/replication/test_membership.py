@@ -25,6 +25,7 @@ from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.invariants import InvariantError, Invariants
 from raftbook.vocabulary.cbor import encode_item
 from tests.replication.test_raft_node import Recorder
+from tests.support.compiled import replaces_names
 
 if TYPE_CHECKING:
     from raftbook.replication.messages import Message
@@ -417,6 +418,7 @@ class TestTwoLeadersInTurn:
             assert voters_of(cluster) == {ids("12345")}
 
     @pytest.mark.parametrize("seed", range(3))
+    @replaces_names
     def test_otherwise_committed_entries_are_lost(self, seed, monkeypatch):
         def has_committed_the_list(node: RaftNode) -> bool:
             return node.leads and node.commit_index >= node._journal.newest_list.index
