@@ -101,7 +101,7 @@ class ClosedOrders:
         order.listing.closed_net_quantity += order.filled_quantity if order.side == BUY else -order.filled_quantity
         account = order.account
         queue = self._put(order.order_id, account.name, account.closed_orders, order.client_order_id, closed)
-        if len(queue) > self.kept and len(queue) > self.most:
+        if len(queue) > self.most:
             self._forget(queue.popleft())
             if len(queue) > self.most:  # There may have been more when the accounts began to share a queue.
                 self._forget(queue.popleft())

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter
 
 from raftbook.engine.amounts import product_fits
-from raftbook.vocabulary.codes import NONE, ORDER_RESTATED, SELL
+from raftbook.vocabulary.codes import NONE, SELL
 from raftbook.vocabulary.event_bytes import SHORT_ARRAY, write_text
+from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, POWERS_OF_TEN
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.vocabulary.records import AssetRecord, Instrument
+
+_ORDER_KINDS: Final = [kind for kind, event in enumerate(EVENT_CLASSES) if event is OrderEvent]
 
 
 @final
@@ -160,7 +163,7 @@ class Listing:
         self.closed_net_quantity: i64 = 0
         self.text = out.getvalue()
         """The symbol as events have it."""
-        self.heads = [bytes((SHORT_ARRAY | 9, kind)) + self.text for kind in range(ORDER_RESTATED + 1)]
+        self.heads = [bytes((SHORT_ARRAY | 9, kind)) + self.text for kind in range(max(_ORDER_KINDS) + 1)]
         """How an OrderEvent of this instrument begins, by its kind."""
         self.scratch = out
         """Its orders write their texts here."""

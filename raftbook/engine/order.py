@@ -33,8 +33,9 @@ if TYPE_CHECKING:
 
 
 _HEAD: Final = array_head(19)
-_BEFORE_TWO_NILS: Final = [bytes((word, NIL, NIL)) for word in range(8)]
-_AFTER_NIL: Final = [bytes((NIL, word)) for word in range(8)]
+_BEFORE_TWO_NILS: Final = [bytes((word, NIL, NIL)) for word in range(0x80)]
+_AFTER_NIL: Final = [bytes((NIL, word)) for word in range(0x80)]
+"""A word is a number of one byte."""
 
 
 @final
@@ -105,8 +106,8 @@ class Order:
     `client_order_id` is in UTF-8. `notional` is the sum of price times quantity over the order's trades.
     `hidden_quantity` is the part of the leaves that an iceberg in the book does not show. `arrival` counts the stops of
     a book in the order in which they came. `entered` holds the terms of the first submission once they have changed.
-    `text` has the fields up to `quantity`, as events have them; call `restate` when one of them has changed. `closed`
-    is what `write` writes, once the order has ended.
+    `text` has the fields up to `quantity`, as events have them; call `renew_text` when one of them has changed.
+    `closed` is what `write` writes, once the order has ended.
 
     If money backs the order, it has the `fees` that its account had when it was accepted or last replaced. `held` is
     what it holds while it waits (settlement.py).
@@ -178,7 +179,7 @@ class Order:
         self.previous: Order | None = None
         self.next: Order | None = None
         # Compiled, attributes that are set after the first call of a method would be checked at each use.
-        self.restate()
+        self.renew_text()
         if terms.spend != NONE:
             self.entered = self.terms()
             self.entered.spend = terms.spend
@@ -241,8 +242,8 @@ class Order:
         if self.entered is None:
             self.entered = self.terms()
 
-    def restate(self) -> None:
-        """Write `text`."""
+    def renew_text(self) -> None:
+        """Write `text` from the fields."""
         out = self.listing.scratch
         words: int = (
             self.side << 24 | self.order_type << 16 | self.time_in_force << 8 | (TRUE if self.post_only else FALSE)

@@ -51,7 +51,7 @@ class Ladder:
         self.ranks = Ranks()
         self.best: PriceLevel | None = None
         self._found: PriceLevel | None = None
-        """By the last `level_at`: a new order is checked against its level, and then joins it."""
+        """What `level_at` found last. A new order is checked against its level, and then joins it."""
 
     def level_at(self, price: i64) -> PriceLevel | None:
         """O(1)."""

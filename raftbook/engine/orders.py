@@ -255,7 +255,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> Order:
         order.fees = fees
         order.level.reduce(order, lower_by)
         order.quantity = terms.quantity
-        order.restate()
+        order.renew_text()
         journal.order_event(ORDER_REPLACED, book, order, None, NONE)
         return order
     book.withdraw(order)
@@ -269,7 +269,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> Order:
     order.stop_price = terms.stop_price
     order.display_quantity = terms.display_quantity
     order.leaves_quantity = terms.quantity - order.filled_quantity
-    order.restate()
+    order.renew_text()
     journal.order_event(ORDER_REPLACED, book, order, None, NONE)
     if order.status == UNTRIGGERED:
         await_trigger(order, book)

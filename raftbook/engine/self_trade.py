@@ -52,7 +52,7 @@ def prevent_self_trade(
         maker.keep_entered_terms()
         maker.level.reduce(maker, decrement)
         maker.quantity -= decrement
-        maker.restate()
+        maker.renew_text()
         journal.order_event(ORDER_RESTATED, book, maker, _SELF_TRADE, taker.order_id)
     if cancels_taker:
         registry.close(taker, CANCELED)
@@ -61,7 +61,7 @@ def prevent_self_trade(
         taker.keep_entered_terms()
         taker.leaves_quantity -= decrement
         taker.quantity -= decrement
-        taker.restate()
+        taker.renew_text()
         journal.order_event(ORDER_RESTATED, book, taker, _SELF_TRADE, maker.order_id)
 
 

@@ -6,7 +6,7 @@
     endpoint        how a handler declares its path, parameters, answers, problems and role
     commands        endpoints that change something; submissions: how they submit commands and answer
     market, order_reads, accounts, history, cluster     endpoints that only read
-    stream          the WebSocket /v1/stream; its parts are stream_*.py and websocket_frames
+    stream          the WebSocket /v1/stream; its parts are stream_*.py, websocket_frames and alarm
     query, body     strict reading of parameters and bodies; media_types: JSON or CBOR
     slices          large answers, written a slice at a time
     responses       problems as answers; problem_codes: all their codes; answers: types of the gateway's own documents

@@ -44,7 +44,6 @@ def random_client_order_id() -> str:
     return f"gw-{secrets.token_hex(12)}"
 
 
-# Compiled, a module's own Final is found at once. Other names are looked up each time.
 _random_id: Final = random_client_order_id
 
 

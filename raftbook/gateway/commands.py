@@ -26,7 +26,7 @@ from raftbook.gateway.query import (
     Query,
 )
 from raftbook.gateway.slices import Items
-from raftbook.gateway.submissions import answer_to_unaccepted, sorted_out, status_of, submit
+from raftbook.gateway.submissions import allowed_and_refused, answer_to_unaccepted, status_of, submit
 from raftbook.json_format import Json
 from raftbook.json_format.answers import Report
 from raftbook.node import publisher
@@ -168,7 +168,7 @@ async def _submit_many(service: NodeService, request: Request, query: Query) -> 
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
     elements = await read_array(request, service.config.limits, command_reader(service, caller))
     caller.count_commands(len(elements))
-    allowed, refusals = sorted_out(service, caller, elements)
+    allowed, refusals = allowed_and_refused(service, caller, elements)
     reports = await submit(service, caller, allowed, wait_s) if allowed else ()
     told: list[publisher.Report | Json] = [*reports]
     for place, refusal in refusals.items():  # In rising order, so that each gets its own place.

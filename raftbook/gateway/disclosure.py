@@ -32,7 +32,7 @@ from raftbook.vocabulary.execution import Execution
 
 MANY_EVENTS: Final = 100
 """A report with more events is written in slices."""
-_Raw: Final = Raw  # Compiled, a module's own Final is found at once.
+_Raw: Final = Raw
 
 
 @final

@@ -13,6 +13,7 @@ from msgspec import Raw
 
 from raftbook.errors import NotHeldError, ProblemError, RaftbookError
 from raftbook.gateway.access import StreamAccess
+from raftbook.gateway.alarm import Alarm
 from raftbook.gateway.disclosure import ReportWriter
 from raftbook.gateway.mass_cancels import with_canceled
 from raftbook.gateway.responses import internal_error, problem_json
@@ -66,7 +67,7 @@ class OrderEntry:
         self._waiting_count = 0
         self._reported: list[tuple[_Entered, Sequence[Report]]] = []
         """Reports that are sent in this turn."""
-        self._timer: asyncio.TimerHandle | None = None
+        self._alarm = Alarm()
 
     @property
     def outstanding(self) -> int:
@@ -132,7 +133,7 @@ class OrderEntry:
         return True
 
     def _stop_waiting(self, entered: _Entered, sequence: int) -> CommandRequest | None:
-        """The request that is answered next. None if it has been answered."""
+        """Removes a request so that it can be answered. Returns None if it has been answered before."""
         request = entered.requests[sequence - entered.first_sequence]
         if request is not None:
             entered.requests[sequence - entered.first_sequence] = None
@@ -140,6 +141,7 @@ class OrderEntry:
             self._waiting_count -= 1
             if entered.waiting_count == 0:
                 del self._entered[entered.first_sequence]
+                self._service.stop_waiting(entered.first_sequence)
         return request
 
     # Commands that were executed.
@@ -183,17 +185,8 @@ class OrderEntry:
 
     # Commands that were not executed in time.
 
-    def _wake_at(self, deadline: float) -> None:
-        """Sets the one timer for all commands. It rarely changes, because most commands wait equally long."""
-        if self._timer is not None:
-            if self._timer.when() <= deadline:
-                return
-            self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_at(deadline, self._give_up)
-
     def _give_up(self) -> None:
         """Answers `pending` to the commands whose time is over."""
-        self._timer = None
         if self._reported:
             self._tell()
         now = asyncio.get_running_loop().time()
@@ -202,7 +195,7 @@ class OrderEntry:
         self._connection.flush()
 
     def _give_up_overdue(self, entered: _Entered, now: float) -> None:
-        """Also sets the timer for the others."""
+        """Answers `pending` to those of them whose time is over, and sets the alarm for the others."""
         soonest = _NEVER
         sequence = entered.first_sequence
         for request in entered.requests:
@@ -215,10 +208,8 @@ class OrderEntry:
                 elif deadline < soonest:
                     soonest = deadline
             sequence += 1
-        if entered.waiting_count == 0:
-            self._service.stop_waiting(entered.first_sequence)
-        else:
-            self._wake_at(soonest)
+        if entered.waiting_count > 0:
+            self._alarm.set(soonest, self._give_up)
 
     def _refuse(self, request: CommandRequest, error: Exception) -> None:
         self._answer(request, {"error": problem_json(error if isinstance(error, RaftbookError) else unexpected(error))})
@@ -234,9 +225,7 @@ class OrderEntry:
     def close(self) -> None:
         """Call this when the client is gone. Its commands are executed, but get no answer."""
         self._hand_over()
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._alarm.cancel()
         for first_sequence in self._entered:
             self._service.stop_waiting(first_sequence)
         self._entered.clear()

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple, Protocol
 from raftbook.errors import ProblemError
 from raftbook.feed import Feed, MarketChannel
 from raftbook.feed.channels import Snapshot
+from raftbook.gateway.alarm import Alarm
 from raftbook.gateway.query import check_symbol
 from raftbook.gateway.slices import Items
 from raftbook.gateway.stream_connection import StreamConnection
@@ -161,7 +162,7 @@ class Delivery:
         self._feed = feed
         self._groups: dict[tuple[tuple[str, ...], Encoding, float], Group] = {}
         self._free_at = 0.0
-        self._timer: asyncio.TimerHandle | None = None
+        self._alarm = Alarm()
         self._unfinished: deque[Group] = deque()
         """Groups whose snapshot is being written, in the order of their turns."""
         self.figures = FeedFigures()
@@ -325,21 +326,11 @@ class Delivery:
         if asyncio.get_running_loop().time() >= self._free_at:
             self._deliver()
         else:
-            self._deliver_at(self._free_at)
-
-    def _deliver_at(self, when: float) -> None:
-        """Schedules a delivery at `when`, unless an earlier one is scheduled."""
-        if self._timer is not None:
-            if self._timer.when() <= when:
-                return
-            self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_at(when, self._deliver)
+            self._alarm.set(self._free_at, self._deliver)
 
     def _deliver(self) -> None:
         loop = asyncio.get_running_loop()
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._alarm.cancel()
         began_at = loop.time()
         next_due_at = float("inf")
         feed = self._feed()
@@ -359,7 +350,7 @@ class Delivery:
         ended_at = loop.time()
         self._free_at = ended_at + REST * (ended_at - began_at)
         if next_due_at != float("inf"):
-            self._deliver_at(max(next_due_at, self._free_at))
+            self._alarm.set(max(next_due_at, self._free_at), self._deliver)
 
     def _deliver_to(self, group: Group, feed: Feed, touched: list[StreamConnection]) -> None:
         head, figures = group.head, self.figures

@@ -109,7 +109,6 @@ _FRAME: Final[Any] = msgspec.defstruct(
 _ORDER_FRAMES: Final[Any] = reduce(or_, [form_of(op, _FRAME) for op in ("new", "cancel", "replace")])
 _decode_order_frame: Final = msgspec.json.Decoder(_ORDER_FRAMES).decode
 _ID_AT: Final[int] = _FRAME.__struct_fields__.index("request_id")
-# Compiled, a module's own Final is found at once. Other names are looked up each time.
 _JSON: Final = Encoding.JSON
 _random_id: Final = random_client_order_id
 _values_of: Final = msgspec.structs.astuple
@@ -135,7 +134,7 @@ def read_plain_command(data: bytes) -> CommandRequest | None:
 
 
 def _id_text(request_id: Any) -> bytes:
-    """Of Raw JSON."""
+    """The bytes of an id that is Raw JSON."""
     text: bytes = b"null" if request_id is NO_REQUEST_ID else b"" + request_id
     return text
 

@@ -124,11 +124,11 @@ def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> 
 
 
 def status_of(reports: Sequence[Report]) -> int:
-    """Of reports in the order of their submissions: if one is pending, the last one is."""
+    """202 if a report is pending. Submissions are executed in their order, so the last one tells."""
     return 202 if reports and reports[-1].execution is None else 200
 
 
-def sorted_out(
+def allowed_and_refused(
     service: NodeService, caller: Caller, elements: list[Command | InvalidCommandError]
 ) -> tuple[list[Command], dict[int, Json]]:
     """The commands that the caller may submit, and the reports of the other elements by their places."""

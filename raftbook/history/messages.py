@@ -33,7 +33,7 @@ class Settings(Struct, frozen=True):
 
 
 class Told(Struct, frozen=True, array_like=True, tag=1):
-    """What the entries after log index `after` and up to `index` led to (vocabulary.execution.Told).
+    """What the entries after log index `after` and up to `index` led to (vocabulary.execution.EntryResult).
 
     `digest` is the digest chain at `index`.
     """

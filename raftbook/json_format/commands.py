@@ -136,7 +136,7 @@ def command_from_fields(
     )
 
 
-def json_from_fields(fields: Mapping[str, object]) -> bytes:
+def json_from_fields(fields: Mapping[Any, object]) -> bytes:
     """Such a mapping as a JSON object. Raises InvalidCommandError for values that no command has."""
     for name, value in fields.items():
         if not _is_plain(value):
@@ -157,7 +157,7 @@ def _is_plain(value: object) -> bool:
     return isinstance(value, _PLAIN_TYPES) and not (isinstance(value, float) and not isfinite(value))
 
 
-def fields_from_json(data: bytes | str) -> dict[str, Source]:
+def fields_from_json(data: Source) -> dict[str, Source]:
     """The fields of one JSON object, each still in its own JSON, so that numbers stay exact.
 
     Callers that have additional fields take them out, and pass the rest to `command_from_fields`.

@@ -36,7 +36,6 @@ class _FormReader:
 
 
 _READERS: Final[dict[type[Form], _FormReader]] = {}
-# Compiled, a module's own Final is found at once. Other names are looked up each time.
 _UNSET: Final[object] = UNSET
 _LIMIT: Final = OrderType.LIMIT
 _MARKET: Final = OrderType.MARKET

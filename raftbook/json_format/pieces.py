@@ -12,7 +12,8 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 _WHOLE: Final = [b"%d" % number for number in range(10_000)]
-_FOUR_DIGITS: Final = b"".join([b"%04d" % number for number in range(10_001)])
+_FOUR_DIGITS: Final = b"".join([b"%04d" % number for number in range(10_000)]) + b"000"
+"""Four bytes can be read from the last digit on too."""
 _SCALES: Final = [10**decimals for decimals in range(MAX_DECIMALS + 1)]
 _PADDING: Final = bytes(16)
 _MASKS: Final = [(1 << 8 * size) - 1 for size in range(8)] + [-1]

@@ -113,8 +113,9 @@ class EventText:
         self.raw = b""
         self.at: i64 = 0
         self._origin: str | None = None
-        """That of the last report, and below how its reports begin."""
+        """The origin of the last report."""
         self._accepted_head = self._rejected_head = b""
+        """How the reports of this origin begin."""
         self._reason = b""
         """The reason and the detail of the last refusal, as JSON."""
         self.is_duplicate = False

@@ -18,7 +18,6 @@ _MASKED: Final = 0x80
 _LENGTH_OF_16_BITS: Final = 126
 _LENGTH_OF_64_BITS: Final = 127
 _MASK_BYTES: Final = 4
-# Compiled, a module's own Final is found at once. Other names are looked up each time.
 _unmasked: Final = apply_mask
 _is_ascii: Final = bytes.isascii
 

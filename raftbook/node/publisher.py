@@ -107,6 +107,7 @@ class Publisher:
 
     def _tell_run(self, result: EntryResult, run: ExecutedRun) -> None:
         for due in self._due(run.origin, run.first_sequence + run.count):
+            assert due.first >= run.first_sequence, "a listener has missed a run"
             due.call(_reports_of(result, run, due.first - run.first_sequence, due.end - run.first_sequence))
 
     def _due(self, origin: str, end: int) -> list[_Listener]:

@@ -191,7 +191,7 @@ def head_at(raw: bytes, at: i64, major_type: i64) -> i64:
 
 
 def size_of_string(raw: bytes, at: i64, major_type: i64) -> i64:
-    """Of the text, or the bytes, that begin at `at`, with the head. Raises as `head_at`, or IndexError."""
+    """The size of the text or bytes at `at`, with the head. Raises as `head_at`, or IndexError."""
     size = head_at(raw, at, major_type)
     if size > len(raw):  # Compiled, a sum could overflow.
         raise IndexError("it is cut short")

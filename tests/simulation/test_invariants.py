@@ -203,6 +203,7 @@ def test_levels_that_do_not_follow_their_orders_are_seen(cluster, monkeypatch):
         cluster.checks.finished()
 
 
+@replaces_names
 def test_a_member_that_changes_a_command_is_found_out(monkeypatch):
     def without_own_time(command, not_after=None):
         return encode_command(command._replace(not_after=None), not_after)

@@ -1,0 +1,32 @@
+"""One timer for many deadlines."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from math import inf
+
+
+class Alarm:
+    """Calls an action once, at the earliest time that it was set to."""
+
+    def __init__(self) -> None:
+        self._timer: asyncio.Handle | None = None
+        self._due_at = inf
+        """Not asked of the timer: uvloop's has no `when` if it is due within half a millisecond."""
+
+    def set(self, due_at: float, action: Callable[[], None]) -> None:
+        """`due_at` is a time of the loop. Nothing changes if the alarm is set to an earlier one."""
+        if due_at < self._due_at:
+            self.cancel()
+            self._due_at = due_at
+            self._timer = asyncio.get_running_loop().call_at(due_at, self._ring, action)
+
+    def cancel(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._due_at = None, inf
+
+    def _ring(self, action: Callable[[], None]) -> None:
+        self._timer, self._due_at = None, inf
+        action()
