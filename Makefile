@@ -17,8 +17,13 @@ demo: .venv/ready
 	$(BIN)/raftbook demo
 
 # Set for two cores: tests with node processes mostly wait.
-test: .venv/ready
+test: .venv/collected
 	$(BIN)/python -m pytest --numprocesses 5 --dist loadgroup --no-loadscope-reorder
+
+# pytest compiles the tests when it first sees them. Without this step, each of its five processes would do so.
+.venv/collected: .venv/ready
+	$(BIN)/python -m pytest --collect-only --quiet --quiet > $@.log || { cat $@.log; exit 1; }
+	@touch $@
 
 lint: .venv/ready
 	$(BIN)/ruff check .

@@ -18,16 +18,9 @@ from tests.support.single_node import single_node
 
 PACKAGE = Path(raftbook.__file__).parent
 
-REGULAR = {
-    "member/digest_comparison.py",
-    "node/freshness.py",
-    "node/garbage_collector.py",
-    "node/http_server.py",
-    "node/pulse.py",
-    "node/snapshots.py",
-    "vocabulary/types.py",
-}
-"""Files that run from time to time, and so perhaps while the order is on its way."""
+ORDERS = 30
+ALWAYS_AT_WORK = {"node/pulse.py", "node/garbage_collector.py", "node/snapshots.py", "vocabulary/types.py"}
+"""Types, and what a node does every 10 ms. On a slow machine, an order takes longer than that."""
 
 
 def named_files():
@@ -36,35 +29,41 @@ def named_files():
     return set(re.findall(r"`([\w/]+\.py)`", path))
 
 
-async def test_the_path_of_an_order_is_the_documented_one(tmp_path):
-    skip_if_compiled()
-    instrument = {"op": "add_instrument", "symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0}
-    order = {"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "57.31", "quantity": "8642"}
-    order["client_order_id"] = "a1"
+async def files_passed(stream, number):
+    """By an order whose numbers are new: those that a node has read before, it does not read again."""
+    order = {"op": "new", "symbol": "ACME", "account": "alice", "client_order_id": f"a{number}", "side": "buy"}
+    order |= {"price": f"{5_731 + number}.01", "quantity": str(8_642 + number)}
     passed = set()
 
     def note(frame, event, _):
         if event == "call" and frame.f_code.co_filename.startswith(f"{PACKAGE}/"):
             passed.add(str(Path(frame.f_code.co_filename).relative_to(PACKAGE)))
 
+    sys.setprofile(note)
+    try:
+        await stream.send(json.dumps(order))
+        assert json.loads(await stream.recv())["report"]["status"] == "accepted"
+        while "feed/symbol_feed.py" not in passed:  # noqa: ASYNC110 - the feed follows the report, and tells nobody.
+            await asyncio.sleep(0.001)
+    finally:
+        sys.setprofile(None)
+    return passed
+
+
+async def test_the_path_of_an_order_is_the_documented_one(tmp_path):
+    """Some files run from time to time, and so perhaps while an order is on its way. Not every order meets them."""
+    skip_if_compiled()
+    instrument = {"op": "add_instrument", "symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0}
     async with (
-        asyncio.timeout(10),
+        asyncio.timeout(60),
         single_node(tmp_path) as node,
         serve(make_app(node)) as url,
         connect(f"{url.replace('http', 'ws')}/v1/stream") as stream,
     ):
-        # The first order of a process also prepares how orders are read. Numbers that it has are not read again.
-        for command in (instrument, {**order, "client_order_id": "a0", "price": "2", "quantity": "6"}):
-            await stream.send(json.dumps(command))
-            await stream.recv()
-        sys.setprofile(note)
-        try:
-            await stream.send(json.dumps(order))
-            assert json.loads(await stream.recv())["report"]["status"] == "accepted"
-            while "feed/symbol_feed.py" not in passed:  # noqa: ASYNC110 - the feed follows the report, and tells nobody.
-                await asyncio.sleep(0.001)
-        finally:
-            sys.setprofile(None)
+        await stream.send(json.dumps(instrument))
+        await stream.recv()
+        passed = [await files_passed(stream, number) for number in range(ORDERS)]
 
-    assert sorted(passed - REGULAR - named_files()) == [], "the page does not name these files"
-    assert sorted(named_files() - passed) == [], "an order does not pass these files"
+    by_all, by_any = set.intersection(*passed), set.union(*passed)
+    assert sorted(by_all - ALWAYS_AT_WORK - named_files()) == [], "the page does not name these files"
+    assert sorted(named_files() - by_any) == [], "an order does not pass these files"
