@@ -13,6 +13,8 @@ from cli.main import app
 from raftbook.client import RaftbookClient, Table
 from raftbook.errors import UnreachableError
 
+pytestmark = pytest.mark.xdist_group("history commands")
+
 
 @pytest.fixture(scope="module")
 def url(cluster):

@@ -46,6 +46,8 @@ from tests.engine.determinism import (
 
 LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2")
 
+pytestmark = pytest.mark.xdist_group("determinism")
+
 
 @pytest.fixture(scope="module")
 def all_logs():
@@ -83,7 +85,7 @@ def test_under_another_hash_seed_they_are_the_same(hash_seed, options):
         timeout=SUBPROCESS_TIMEOUT_S,
     )
     assert done.returncode == 0, done.stderr
-    assert done.stdout.splitlines() == report().splitlines()
+    assert done.stdout.splitlines() == KEPT.read_text().splitlines()
 
 
 @pytest.mark.parametrize("name", LOG_NAMES)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,13 @@ from raftbook.vocabulary.types import NO_ORIGIN
 from tests.engine.scripting import Session, run_script
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
+
+pytestmark = pytest.mark.xdist_group("scripts")
+
+
+@cache
+def executions_of(path: Path):
+    return run_script(path.read_text())[1]
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
@@ -60,13 +68,13 @@ def test_the_oracle_answers_the_same(path: Path):
 
 @pytest.fixture(scope="module")
 def all_events():
-    return [event for path in SCRIPTS for execution in run_script(path.read_text())[1] for event in execution.events]
+    return [event for path in SCRIPTS for execution in executions_of(path) for event in execution.events]
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_the_only_event_of_a_command_about_an_order_is_about_this_order(path: Path):
     """So the gateway need not hide anything in its report."""
-    for execution in run_script(path.read_text())[1]:
+    for execution in executions_of(path):
         if execution.event_count == 1 and execution.order is not None:
             assert execution.events[0].order.order_id == execution.order.order_id
 
@@ -120,7 +128,7 @@ def test_the_scripts_refuse_orders_of_every_type_and_time_in_force(all_events):
 
 
 def test_the_scripts_let_time_and_auctions_speak_without_a_submission():
-    executions = [execution for path in SCRIPTS for execution in run_script(path.read_text())[1]]
+    executions = [execution for path in SCRIPTS for execution in executions_of(path)]
     reached = {event.kind for execution in executions if execution.origin == NO_ORIGIN for event in execution.events}
     assert reached == {EventKind.ORDER_CANCELED, EventKind.INDICATIVE_CHANGED, EventKind.ACCOUNT_CHANGED}
 
@@ -135,7 +143,7 @@ def test_the_scripts_repeat_every_refusal_that_is_remembered(all_events):
 def test_per_symbol_sequences_have_no_gaps():
     for path in SCRIPTS:
         last = {}
-        for execution in run_script(path.read_text())[1]:
+        for execution in executions_of(path):
             for event in execution.events:
                 if getattr(event, "sequence", None) is not None:
                     assert event.sequence == last.get(event.symbol, 0) + 1

@@ -33,6 +33,8 @@ from tests.support.direct_history import answered, take_in
 
 MINUTE_NS = 60 * 10**9
 
+pytestmark = pytest.mark.xdist_group("history")
+
 
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch):
