@@ -87,7 +87,8 @@ class Submitting:
         clock = asyncio.get_running_loop().time
         deadline = clock() + wait_s
         refusals: list[RaftbookError] = []
-        cause = f"no command was executed in {wait_s:g} s; is there a leader?"
+        cause = late = f"no command was executed in {wait_s:g} s; is there a leader?"
+        is_heard = False  # While one node answers, the cause is not that others are down.
         while delivery.undecided:
             url = self._nodes.current
             left_s = max(0.0, deadline - clock())
@@ -95,6 +96,7 @@ class Submitting:
                 if not await self._attempt(url, delivery, min(ATTEMPT_WAIT_S, left_s)):
                     break
                 refusals.clear()
+                cause, is_heard = late, True
             except LostAnswerError as error:
                 cause = str(error)
             except (UnreachableError, ProblemError) as error:
@@ -102,8 +104,9 @@ class Submitting:
                     if delivery.is_in_doubt:
                         raise delivery.outcome_unknown(str(error)) from error
                     raise
-                cause = str(error)
                 refusals.append(error)
+                if not is_heard or len(refusals) >= len(self._nodes):
+                    cause = str(error)
             if not delivery.undecided:
                 break
             self._nodes.move_on(url)

@@ -214,6 +214,16 @@ async def test_where_nobody_executes_anything_the_outcome_is_unknown_in_time(cli
     assert caught.value.client_order_ids == ("a1",)
 
 
+async def test_while_one_node_answers_the_error_does_not_blame_another_that_is_down(client, nodes, monkeypatch):
+    monkeypatch.setattr(submitting, "ATTEMPT_WAIT_S", 0.05)
+    await client.cluster()
+    nodes.service.stall()
+    nodes.kill_first()
+
+    with pytest.raises(OutcomeUnknownError, match="is there a leader"):
+        await client.submit(new("a1"), wait_s=0.5)
+
+
 async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_copy(nodes, client, monkeypatch):
     monkeypatch.setattr(submitting, "ATTEMPT_WAIT_S", 0.05)
     asked = asyncio.Event()
