@@ -132,8 +132,8 @@ class NaiveExchange(NaiveRecords):
         """What the command is at the feature level."""
         if self.feature_level < commands.FIRST_LEVELS.get(type(command), 1):
             return commands.UNKNOWN_TYPE
-        fields_before = commands.FIELD_COUNTS.get(type(command), (0, len(command)))[1]
-        if self.feature_level < 3 and any(field is not None for field in command[fields_before:]):
+        fields_known = commands.field_counts(type(command), self.feature_level)[-1]
+        if any(field is not None for field in command[fields_known:]):
             return commands.Malformed("wrong number of fields for this command type")
         return command
 

@@ -392,20 +392,22 @@ REFUSALS: Final[dict[type[Command], EventKind]] = {
 }
 """The kind of the event that refuses such a command."""
 
-FIELD_COUNTS: Final[dict[type[Command], tuple[int, ...]]] = {
-    NewOrder: (10, 14, 15),
-    ReplaceOrder: (6, 9),
-    AddInstrument: (6, 13, 19),
+FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
+    NewOrder: {10: 1, 14: 1, 15: 3},
+    ReplaceOrder: {6: 1, 9: 1},
+    AddInstrument: {6: 1, 13: 1, 19: 3},
 }
-"""How many fields a command had at first, when `not_after` was the last, and after each time that it got more. The
-third number is valid from feature level 3 on.
+"""How many fields a command had at first, when `not_after` was the last, and after each time that it got more. Each
+number has the feature level from which on it is valid.
 """
 
 
 def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tuple[int, ...]:
     """How many fields such a command may have in the log."""
-    counts = FIELD_COUNTS.get(kind, (len(kind._fields),))
-    return counts if feature_level > 2 else counts[:2]
+    levels = FIELD_COUNTS.get(kind)
+    if levels is None:
+        return (len(kind._fields),)
+    return tuple([count for count, level in levels.items() if level <= feature_level])
 
 
 FIRST_LEVELS: Final[dict[type[Command], int]] = {

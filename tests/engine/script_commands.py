@@ -212,6 +212,7 @@ def _new_order(
         _optional(named, "display", _number),
         _optional(named, "expire", parse_time),
         _optional(named, "stp", MODES.__getitem__),
+        **{name: named.pop(name) for name in NewOrder._fields if name in named},
     )
 
 

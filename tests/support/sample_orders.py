@@ -19,3 +19,9 @@ def order(client_order_id="a1", **fields):
 
 def sell(client_order_id="b1", **fields):
     return order(client_order_id, account="bob", side="sell", **fields)
+
+
+def later_fields(state):
+    """The fields of an OrderState after `self_trade_prevention`, so that a new one needs no change in the tests."""
+    names = state.__struct_fields__
+    return {name: getattr(state, name) for name in names[names.index("self_trade_prevention") + 1 :]}
