@@ -109,7 +109,7 @@ def sources(root: Path) -> list[str]:
 
 
 def build(root: Path, folder: Path) -> list[Path]:
-    """Compile into `folder`, and return the extension modules there. Takes about a minute."""
+    """Compile into `folder`, and return the extension modules there. Takes some minutes."""
     # Imported here: they are installed only where something is compiled.
     from mypyc.build import mypycify  # noqa: PLC0415
     from setuptools import Distribution  # type: ignore[import-untyped]  # noqa: PLC0415

@@ -110,6 +110,7 @@ nav:
       - page.md
       - terminal.md
       - order-files.md
+      - engine.md
       - Programs for Binance:
           - binance/index.md
           - binance/failures.md

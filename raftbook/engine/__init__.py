@@ -45,13 +45,7 @@ The way of a new order, which is the way through the code:
     run_elected_stops       what its trades elected runs in turn, as if it had just arrived
     Execution      what it led to: the events, and the order as it stands
 
-    >>> from raftbook.engine import AddInstrument, Entry, Exchange, Number, Run
-    >>> exchange = Exchange()
-    >>> cent, share = Number(1, decimals=2), Number(1, decimals=0)
-    >>> acme = AddInstrument("ACME", price_decimals=2, quantity_decimals=0, tick_size=cent, lot_size=share)
-    >>> [execution] = exchange.apply(1, Entry(timestamp=0, runs=(Run("n1", 1, (acme,)),)))
-    >>> execution.accepted, execution.events[0].kind.label, exchange.depth("ACME")
-    (True, 'instrument_added', ([], []))
+docs/engine.md shows how to use it as a library.
 """
 
 from __future__ import annotations

@@ -45,12 +45,15 @@ from raftbook.vocabulary.commands import (
     AddNode,
     CancelAfter,
     CancelAll,
+    CancelOrder,
     CreateKey,
     Deposit,
     Malformed,
+    NewOrder,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
+    ReplaceOrder,
     RevokeKey,
     SetAccountStatus,
     SetCredit,
@@ -61,6 +64,7 @@ from raftbook.vocabulary.commands import (
     Uncross,
     Withdraw,
 )
+from raftbook.vocabulary.conversion import converted
 from raftbook.vocabulary.entry_bytes import RunPlaces, read_entry
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.execution import EntryResult, Execution
@@ -84,6 +88,8 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import PlainValue
     from raftbook.vocabulary.types import Side, TradingStatus
 
+_NOT_READ: Final = -1
+"""In place of the number of a command."""
 _LIVE: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
 
 
@@ -258,11 +264,23 @@ class Exchange(State):
 
     def _execute_object(self, command: Command) -> Order | bytes | None:
         command = fault_of_form(type(command), field_count(command), self.feature_level) or command
-        if isinstance(command, Malformed):
-            self._execute_malformed(command)
-            return None
+        number: i64 = _NOT_READ
+        if isinstance(command, (NewOrder, CancelOrder, ReplaceOrder)):
+            try:
+                number = self._read_object(command)  # This checks their types, in less time than `converted` takes.
+            except (TypeError, ValueError, IndexError):
+                number = _NOT_READ
+        if number == _NOT_READ:
+            command = converted(command)
+            if isinstance(command, Malformed):
+                self._execute_malformed(command)
+                return None
+            number = self._read_object(command)
+        return self._execute(number)
+
+    def _read_object(self, command: Command) -> i64:
         raw = encode_command(command)
-        return self._execute(self.request.read(raw, 0, len(raw), command))
+        return self.request.read(raw, 0, len(raw), command)
 
     def _execute(self, number: i64) -> Order | bytes | None:
         request = self.request

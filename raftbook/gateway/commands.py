@@ -53,7 +53,10 @@ _ABOUT: Final[Mapping[str, str]] = {
     MANY: """Submits commands of any kind. Returns their reports in the same order.
 
         If an element is not a valid command, or the caller's key does not allow it, its report says so. The other
-        commands are submitted all the same. The status is 202 if a report is pending.""",
+        commands are submitted all the same. The status is 202 if a report is pending.
+
+        A body that cannot be read is refused as a whole. CBOR cannot be read if it has a tag (such as that of an
+        integer beyond 64 bits), or a key that is not text.""",
     "add_instrument": "Adds an instrument. It cannot be removed.",
     "set_status": """Halts, opens or closes an instrument, or starts an auction. Nothing else about an instrument
         can change.""",

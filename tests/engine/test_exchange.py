@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import doctest
 import itertools
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-import raftbook.engine
 from raftbook.engine import (
     Entry,
     Exchange,
@@ -33,10 +31,6 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.events import OrderState
 from tests.engine.exchanges import exchange_with, limit, trading_exchange
 from tests.support.compiled import replaces_names
-
-
-def test_the_example_of_the_package_docstring_holds():
-    assert doctest.testmod(raftbook.engine).failed == 0
 
 
 def executions_of(*commands):
