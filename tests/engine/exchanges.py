@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from raftbook.engine import (
     AccountStatus,
@@ -33,7 +33,7 @@ from raftbook.engine import (
     TradingStatus,
     Withdraw,
 )
-from raftbook.vocabulary.event_bytes import decode_order, encode_plain
+from raftbook.vocabulary.event_bytes import decode_order, encode_plain, without_unset
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, DAY_NS
 
 CENT, ONE = Number(1, 2), Number(1, 0)
@@ -228,7 +228,7 @@ def change_closed_order(registry, account, client_order_id, **fields) -> None:
     """Damages a closed order."""
     closed = registry.closed
     order = closed.find(account, client_order_id.encode())
-    changed = encode_plain(replace(decode_order(order), **fields))
+    changed = encode_plain(without_unset(astuple(replace(decode_order(order), **fields)), 0))
     registry.orders[decode_order(order).order_id] = closed.by_account[account][client_order_id.encode()] = changed
     for queue in closed.queues.values():
         if order in queue:
