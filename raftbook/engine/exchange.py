@@ -11,7 +11,10 @@ an entry have the same log time, so an auction has one indication for it.
 from __future__ import annotations
 
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from operator import index
+from typing import TYPE_CHECKING, Final, SupportsIndex
+
+from mypy_extensions import mypyc_attr
 
 from raftbook.engine.api_keys import create_key, revoke_key
 from raftbook.engine.auction import indication
@@ -64,7 +67,7 @@ from raftbook.vocabulary.commands import (
     Uncross,
     Withdraw,
 )
-from raftbook.vocabulary.conversion import converted
+from raftbook.vocabulary.conversion import converted, converted_entry
 from raftbook.vocabulary.entry_bytes import RunPlaces, read_entry
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.execution import EntryResult, Execution
@@ -141,6 +144,7 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
 """What carries out each command that is not about one order."""
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Exchange(State):
     """The state (state.py), what changes it, and what reads it.
 
@@ -160,7 +164,7 @@ class Exchange(State):
 
     # What changes the state.
 
-    def apply(self, log_index: int, entry: Entry) -> list[Execution]:
+    def apply(self, log_index: SupportsIndex, entry: Entry) -> list[Execution]:
         """Execute the entry's submissions in order and say what each led to.
 
         `log_index` is above every earlier one. Log time never runs backwards: it is the entry's timestamp
@@ -170,9 +174,10 @@ class Exchange(State):
         """
         return list(self.execute_entry(log_index, entry))
 
-    def execute_entry(self, log_index: int, entry: Entry) -> EntryResult:
+    def execute_entry(self, log_index: SupportsIndex, entry: Entry) -> EntryResult:
         """As `apply`, but executions are made only for whoever asks the result for them."""
-        self._begin(log_index, entry.timestamp)
+        entry = converted_entry(entry)
+        self._begin(index(log_index), entry.timestamp)
         for run in entry.runs:
             executed = self.watermarks.get(run.origin, 0)
             first_new = executed + 1 - run.first_sequence
@@ -345,9 +350,9 @@ class Exchange(State):
         """What is not zero, sorted by account and asset. O(1) for an account, O(accounts log accounts) for all."""
         return self.funds.balances(self.registry, account, asset)
 
-    def order(self, order_id: int) -> OrderState | None:
+    def order(self, order_id: SupportsIndex) -> OrderState | None:
         """An open or remembered order, None if there never was one or it is forgotten. O(1)."""
-        return _state_of(self.registry.orders.get(order_id))
+        return _state_of(self.registry.orders.get(index(order_id)))
 
     def order_by_client_id(self, account: str, client_order_id: str) -> OrderState | None:
         """As `order`, by the name that the account gave it. O(1)."""
@@ -429,3 +434,14 @@ class Exchange(State):
         exchange = cls()
         restore_into(exchange, data, use_up=use_up)
         return exchange
+
+    # A copy, such as that of `copy.deepcopy`, is made from a snapshot. It has the attributes of a subclass too.
+
+    def __getstate__(self) -> tuple[list[PlainValue], dict[str, object]]:
+        return self.to_snapshot(), getattr(self, "__dict__", {})
+
+    def __setstate__(self, state: tuple[list[PlainValue], dict[str, object]]) -> None:
+        Exchange.__init__(self)
+        restore_into(self, state[0], use_up=False)
+        for name, value in state[1].items():
+            setattr(self, name, value)

@@ -7,6 +7,8 @@ from collections import OrderedDict
 from operator import attrgetter
 from typing import TYPE_CHECKING, final
 
+from mypy_extensions import mypyc_attr
+
 from raftbook.engine.journal import Journal
 from raftbook.engine.listing import Balance, Settlement
 from raftbook.engine.order import Account, OrderRequest, order_of
@@ -110,6 +112,7 @@ class Funds:
         return found
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class State:
     """Instruments, their books, every order and refusal still known, API keys, nodes, and how far each origin has come.
 

@@ -1,18 +1,25 @@
-"""Gives a command the types that its fields are declared with. Programs that use the engine as a library bring others,
-such as the integers of numpy.
+"""Converts entries and commands to the declared types of their fields. Programs that use the engine as a library bring
+others, such as lists and the integers of numpy.
 """
 
 from __future__ import annotations
 
-from math import floor
 from operator import index
 from typing import Any, Final
 
-from raftbook.vocabulary.commands import COMMAND_CLASSES, CancelOrder, Command, Malformed, ReplaceOrder
+from raftbook.vocabulary.commands import COMMAND_CLASSES, CancelOrder, Command, Entry, Malformed, ReplaceOrder, Run
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Time, Whole, Word, fields_of
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
 
 _FIELDS: Final = {kind: fields_of(kind) for kind in COMMAND_CLASSES if kind is not Malformed}
+
+
+def converted_entry(entry: Any) -> Entry:
+    """Its commands stay as they are. O(runs) if they are in tuples."""
+    timestamp, runs = entry
+    return Entry(
+        int(timestamp), tuple([Run(origin, index(first), tuple(commands)) for origin, first, commands in runs])
+    )
 
 
 def converted(command: Command) -> Command:
@@ -47,7 +54,7 @@ def _value(field: Field, value: Any) -> object:
         mantissa, decimals = value
         return _number(index(mantissa), index(decimals))
     if isinstance(kind, Whole):
-        return _within_range(floor(value)) if field.type is Time else index(value)
+        return _within_range(int(value)) if field.type is Time else index(value)
     if isinstance(kind, Text):
         return _text(value)
     return tuple([_text(account) for account in value])

@@ -213,16 +213,21 @@ class Execution:
 
     def replaced(self, **changes: Any) -> Execution:
         """A copy with other values in the named fields."""
-        return Execution(**{**dict(zip(_FIELDS, self._fields(), strict=True)), **changes})
+        return Execution(**{**dict(zip(_FIELDS, self._values(), strict=True)), **changes})
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Execution) and self._fields() == other._fields()
+        return isinstance(other, Execution) and self._values() == other._values()
 
     def __hash__(self) -> int:
         return hash((self.origin, self.sequence))
 
     def __repr__(self) -> str:
-        return f"Execution{self._fields()}"
+        values = ", ".join([f"{name}={value!r}" for name, value in zip(_FIELDS, self._values(), strict=True)])
+        return f"Execution({values})"
 
-    def _fields(self) -> tuple[object, ...]:
+    def __reduce__(self) -> tuple[type[Execution], tuple[object, ...]]:
+        """For copies."""
+        return Execution, self._values()
+
+    def _values(self) -> tuple[object, ...]:
         return self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, self.order, self.events

@@ -1,8 +1,10 @@
-"""The engine in somebody's own program: the examples of its page, and commands whose fields have other types."""
+"""The engine in somebody's own program: the examples of its page, copies, subclasses, and values of other types."""
 
 from __future__ import annotations
 
+import copy
 import doctest
+import pickle
 from pathlib import Path
 
 import numpy as np
@@ -10,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftbook.engine import CancelAll, CancelOrder, Entry, Number, RaiseLevel, Reason, ReplaceOrder, Run, Side
-from tests.engine.exchanges import ACME, exchange_with, limit
+from raftbook.engine import CancelAll, CancelOrder, Entry, Exchange, Number, RaiseLevel, Reason, ReplaceOrder, Run, Side
+from tests.engine.exchanges import ACME, backed_exchange, exchange_with, limit, rich_exchange
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "engine.md"
 ORDER = limit("alice", "7", Side.BUY, 10_000, 5)
@@ -32,6 +34,58 @@ def test_the_examples_of_the_page_hold():
     assert result.failed == 0
 
 
+class CountingExchange(Exchange):
+    def __init__(self, name):
+        super().__init__()
+        self.name, self.entries = name, []
+
+    def apply(self, log_index, entry):
+        self.entries.append(log_index)
+        return super().apply(log_index, entry)
+
+
+def sent_to_another_process(value):
+    return pickle.loads(pickle.dumps(value))
+
+
+@pytest.mark.parametrize("copy_of", [copy.deepcopy, sent_to_another_process])
+class TestCopies:
+    @pytest.mark.parametrize("make", [rich_exchange, backed_exchange])
+    def test_an_exchange_and_its_copy_go_on_alike_and_apart(self, copy_of, make):
+        exchange = make()
+        before, other = exchange.to_snapshot(), copy_of(exchange)
+        index, entry = exchange.log_index + 1, Entry(0, (Run("mine", 1, (ORDER, CancelAll("bob"))),))
+        executions = other.apply(index, entry)
+        assert exchange.to_snapshot() == before
+        assert exchange.apply(index, entry) == executions
+        assert exchange.to_snapshot() == other.to_snapshot() != before
+
+    def test_a_subclass_keeps_its_attributes(self, copy_of):
+        exchange = CountingExchange("mine")
+        exchange.apply(1, Entry(0, (Run("mine", 1, (ACME,)),)))
+        other = copy_of(exchange)
+        other.apply(2, Entry(0, (Run("mine", 2, (ORDER,)),)))
+        assert (other.name, other.entries, exchange.entries) == ("mine", [1, 2], [1])
+        assert other.depth("ACME") == ([(10_000, 5)], [])
+
+    def test_executions(self, copy_of):
+        executions = executed(ORDER, CANCEL)
+        assert copy_of(executions) == executions
+
+
+def test_an_execution_shows_the_names_of_its_fields():
+    assert repr(executed(ORDER)[0]).startswith(
+        "Execution(origin='mine', sequence=1, log_index=2, timestamp=10, accepted"
+    )
+
+
+def test_an_entry_may_have_lists_and_the_numbers_of_numpy():
+    exchange = exchange_with()
+    [execution] = exchange.apply(np.int64(2), Entry(np.float64(1.5e9), [Run("mine", np.int64(1), [ORDER])]))
+    assert (execution.log_index, execution.timestamp) == (2, 1_500_000_000)
+    assert exchange.order(np.int64(1)) == execution.order
+
+
 @pytest.mark.parametrize(
     ("given", "meant"),
     [
@@ -42,6 +96,7 @@ def test_the_examples_of_the_page_hold():
         (ORDER._replace(post_only=np.True_), ORDER._replace(post_only=True)),
         (ORDER._replace(not_after=9.5), ORDER._replace(not_after=9)),
         (ORDER._replace(not_after=2**70), ORDER),
+        (ORDER._replace(expire_time=np.int64(2**60 + 1)), ORDER._replace(expire_time=2**60 + 1)),
         (CANCEL._replace(order_id=np.int64(1)), CANCEL),
         (CANCEL._replace(client_order_id="another"), CANCEL),
         (CANCEL._replace(order_id=None), CANCEL._replace(order_id=0)),
