@@ -11,7 +11,7 @@ SIMULATE := --seeds 200
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test lint types docs docs-serve bench simulate remedies chaos fuzz-api mutants compiled interpreted \
-	test-compiled format lock clean
+	test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
 	$(BIN)/raftbook demo
@@ -69,7 +69,7 @@ mutants: .venv/ready interpreted
 	$(BIN)/mutmut run --max-children 2 $(MUTANTS)
 	$(BIN)/mutmut results
 
-# Compiles the engine with mypyc. This takes a minute or two, and needs a C compiler. After that, this checkout runs the
+# Compiles the engine with mypyc. This takes some minutes, and needs a C compiler. After that, this checkout runs the
 # compiled modules, even if you change their sources. `make compiled` compiles again, `make interpreted` removes them.
 compiled: .venv/ready interpreted
 	$(BIN)/python hatch_build.py .
@@ -77,14 +77,15 @@ compiled: .venv/ready interpreted
 interpreted:
 	rm -f *.so raftbook/*.so raftbook/*/*.so
 
-# Runs the tests of what is compiled (the engine, its log format, an order's way in and out, the decisions of Raft) and of
-# market data, which is made from the engine's events.
+# Runs all tests compiled. Some of them then do more, since they take less time.
 test-compiled: compiled
-	$(BIN)/python -m pytest --numprocesses 2 tests/engine tests/market_data tests/offline tests/simulation \
-		tests/intake tests/member tests/replication/test_raft_node.py \
-		tests/gateway tests/feed tests/history tests/node/test_client_frames.py tests/node/test_publisher.py \
-		tests/test_codec.py tests/test_compiled.py tests/test_json_format.py \
-		tests/test_report_text.py tests/test_state_machine.py
+	$(MAKE) test
+
+# Runs as plain Python the tests of the engine and its formats, and all tests that cannot run compiled.
+NEED_SOURCES = $(shell grep -rlE --include='test_*.py' --exclude-dir=engine 'replaces_names|skip_if_(compiled|machine_code)' tests)
+test-interpreted: .venv/collected interpreted
+	$(BIN)/python -m pytest --numprocesses 2 --dist loadgroup \
+		$(sort tests/engine tests/intake tests/member tests/test_json_format.py tests/test_report_text.py $(NEED_SOURCES))
 
 format: .venv/ready
 	$(BIN)/ruff check --fix .

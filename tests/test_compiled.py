@@ -1,6 +1,6 @@
 """The compiled engine: what is compiled, and that it is the same engine. CI runs this interpreted, without a compiler.
 
-`make test-compiled` compiles it, and runs this and all other tests of the engine against what it made.
+`make test-compiled` compiles it, and runs this and all other tests against what it made.
 """
 
 from __future__ import annotations

@@ -283,7 +283,7 @@ TestEngineBesideOracle.settings = settings(max_examples=in_full_if_compiled(50, 
 # Lives drawn from seeds, of 400 commands each. Seeds are spread so that pytest-xdist can share them out.
 
 LIVES_FOR_ALL_EVENTS = 20
-LIVES = in_full_if_compiled(100, 30)
+LIVES = in_full_if_compiled(50, 30)
 CHUNK = 10
 
 

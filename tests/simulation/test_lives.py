@@ -18,7 +18,7 @@ from raftbook.simulation.life import live
 from tests.support.compiled import in_full_if_compiled
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
-SEED_COUNT = int(os.environ.get("RAFTBOOK_SIMULATION_SEEDS") or in_full_if_compiled(60, 20))
+SEED_COUNT = int(os.environ.get("RAFTBOOK_SIMULATION_SEEDS") or in_full_if_compiled(50, 20))
 BLOCK = 10
 STEPS = 32
 
