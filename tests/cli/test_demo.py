@@ -14,6 +14,8 @@ import sys
 import tempfile
 import time
 import urllib.request
+from contextlib import contextmanager
+from http.client import HTTPException
 from pathlib import Path
 
 import pytest
@@ -142,8 +144,9 @@ def test_the_longest_gap_is_that_around_a_kill():
 def demo(tmp_path):
     """Starts `raftbook demo ARGUMENTS…` with a folder for temporary files of its own."""
 
+    @contextmanager
     def start(*arguments):
-        return subprocess.Popen(
+        with subprocess.Popen(
             # Whoever starts the tests in the background has SIGINT ignored, and the command would ignore it as well.
             ["env", "--default-signal=INT", sys.executable, "-m", "cli", "demo", "--no-browser", *arguments],
             cwd=PROJECT_ROOT,
@@ -151,9 +154,22 @@ def demo(tmp_path):
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
-        )
+        ) as process:
+            try:
+                yield process
+            finally:
+                process.terminate()  # After a failure, a kept market would run for ever and disturb all other tests.
 
     return start
+
+
+def has_title(page):
+    """False while its node is down."""
+    try:
+        with urllib.request.urlopen(page, timeout=10) as answer:
+            return b"<title>" in answer.read()
+    except (OSError, HTTPException):
+        return False
 
 
 def children_of(process_id):
@@ -240,9 +256,11 @@ class TestWithRealNodes:
         with demo("--keep", "--kill-leader-every", "1") as process:
             pages = json.loads(process.stdout.readline())["pages"]
             assert list(pages) == ["n1", "n2", "n3"]
+            deadline = time.monotonic() + 60
             for page in pages.values():
-                with urllib.request.urlopen(page, timeout=10) as answer:
-                    assert b"<title>" in answer.read()
+                while not has_title(page):
+                    assert time.monotonic() < deadline, f"no page at {page}"
+                    time.sleep(0.1)
             with connect(",".join(pages.values())) as client:
                 deadline = time.monotonic() + 60
                 while client.cluster()["nodes"][0]["term"] < 3 or not client.trades("ACME"):

@@ -364,8 +364,8 @@ class TestSnapshotWriter:
 
     def test_it_is_known_how_long_the_child_took(self, tmp_path: Path):
         writer = SnapshotWriter(SnapshotStore(FileDisk(tmp_path), IDENTITY))
-        writer.start(7, 2, lambda: time.sleep(0.2) or b"")
         began_at = time.monotonic()
+        writer.start(7, 2, lambda: time.sleep(0.2) or b"")
         wait_for_snapshot(writer)
         assert 0.2 <= writer.took_s <= time.monotonic() - began_at + 0.1
 
