@@ -48,15 +48,12 @@ from raftbook.vocabulary.commands import (
     AddNode,
     CancelAfter,
     CancelAll,
-    CancelOrder,
     CreateKey,
     Deposit,
     Malformed,
-    NewOrder,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
-    ReplaceOrder,
     RevokeKey,
     SetAccountStatus,
     SetCredit,
@@ -91,8 +88,6 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import PlainValue
     from raftbook.vocabulary.types import Side, TradingStatus
 
-_NOT_READ: Final = -1
-"""In place of the number of a command."""
 _LIVE: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
 
 
@@ -268,24 +263,13 @@ class Exchange(State):
                 journal.end_command(self._execute(number))
 
     def _execute_object(self, command: Command) -> Order | bytes | None:
+        command = converted(command)
         command = fault_of_form(type(command), field_count(command), self.feature_level) or command
-        number: i64 = _NOT_READ
-        if isinstance(command, (NewOrder, CancelOrder, ReplaceOrder)):
-            try:
-                number = self._read_object(command)  # This checks their types, in less time than `converted` takes.
-            except (TypeError, ValueError, IndexError):
-                number = _NOT_READ
-        if number == _NOT_READ:
-            command = converted(command)
-            if isinstance(command, Malformed):
-                self._execute_malformed(command)
-                return None
-            number = self._read_object(command)
-        return self._execute(number)
-
-    def _read_object(self, command: Command) -> i64:
+        if isinstance(command, Malformed):
+            self._execute_malformed(command)
+            return None
         raw = encode_command(command)
-        return self.request.read(raw, 0, len(raw), command)
+        return self._execute(self.request.read(raw, 0, len(raw), command))
 
     def _execute(self, number: i64) -> Order | bytes | None:
         request = self.request

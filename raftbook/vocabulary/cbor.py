@@ -76,11 +76,10 @@ def write_item(out: BytesWriter, value: object) -> None:
             write_item(out, item)
     elif isinstance(value, list):
         write_item(out, tuple(value))
-    elif isinstance(value, bytes):
+    else:
+        assert isinstance(value, bytes), f"{type(value).__name__} has no form here"
         write_head(out, BYTES, len(value))
         out.write(value)
-    else:
-        raise TypeError(f"{type(value).__name__} has no form here")
 
 
 def encode_item(value: object) -> bytes:

@@ -41,7 +41,8 @@ _MAX_COMMAND_DEPTH: Final = 4
 _WITH_SPEND: Final = 15
 """The number of fields of a new order with `spend` and no later field."""
 _NO_QUANTITY: Final = [0, 0]
-_FIELDS: Final = [() if kind is Malformed else fields_of(kind) for kind in COMMAND_CLASSES]
+COMMAND_FIELDS: Final = [() if kind is Malformed else fields_of(kind) for kind in COMMAND_CLASSES]
+"""By the number of the command."""
 
 
 @final
@@ -112,7 +113,7 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
         return Malformed("unknown version")
     if type(number) is not int or not 0 < number < len(COMMAND_CLASSES):
         return UNKNOWN_TYPE
-    fields = _FIELDS[number]
+    fields = COMMAND_FIELDS[number]
     kind = COMMAND_CLASSES[number]
     fault = fault_of_form(kind, len(values), feature_level)
     if fault is not None:

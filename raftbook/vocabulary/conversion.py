@@ -1,94 +1,123 @@
-"""Converts entries and commands to the declared types of their fields. Programs that use the engine as a library bring
-others, such as lists and the integers of numpy.
+"""Converts entries and commands to the declared types of their fields.
+
+Programs that use the engine as a library bring other types, such as lists and the integers of numpy.
 """
 
 from __future__ import annotations
 
 from operator import index
-from typing import Any, Final
+from typing import Any, Final, final
 
+from raftbook.vocabulary.command_bytes import COMMAND_FIELDS
 from raftbook.vocabulary.commands import COMMAND_CLASSES, CancelOrder, Command, Entry, Malformed, ReplaceOrder, Run
-from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Time, Whole, Word, fields_of
+from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Time, Whole, Word
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
 
-_FIELDS: Final = {kind: fields_of(kind) for kind in COMMAND_CLASSES if kind is not Malformed}
+_MOST_CHARACTERS: Final = 10_000
+"""Events cannot hold much longer texts."""
+_MOST_DECIMALS: Final = 2 * MAX_DECIMALS
+_HIGHEST_MANTISSA: Final = 2**64 - 1
+"""The highest integer that CBOR holds without a tag."""
 
 
 def converted_entry(entry: Any) -> Entry:
-    """Its commands stay as they are. O(runs) if they are in tuples."""
+    """The entry with tuples and integers. Its commands stay as they are."""
     timestamp, runs = entry
-    return Entry(
-        int(timestamp), tuple([Run(origin, index(first), tuple(commands)) for origin, first, commands in runs])
-    )
+    runs = [Run(origin, index(first), tuple(commands)) for origin, first, commands in runs]
+    return Entry(int(timestamp), tuple(runs))
 
 
 def converted(command: Command) -> Command:
-    """The same command in the declared types, or a Malformed that names a field that has no such form. O(fields)."""
-    if isinstance(command, Malformed):
-        return command
+    """The command with the declared types. If a field cannot be converted, a Malformed that names it. O(fields)."""
     kind: Any = type(command)
-    given: tuple[Any, ...] = command
-    values: dict[str, Any] = {}
-    for field, value in zip(_FIELDS[kind], given, strict=True):
+    if kind is Malformed:
+        return command
+    values: list[Any] = [*command]
+    for place, converter in enumerate(_CONVERTERS[kind]):
+        value = values[place]
+        if value is None and converter.is_optional:
+            continue
         try:
-            values[field.name] = None if value is None and field.is_optional else _value(field, value)
-        except (TypeError, ValueError, OverflowError):
-            return Malformed(f"{field.name} must be {_expected(field)}, not {ascii(value)[:60]}")
-    if kind in (CancelOrder, ReplaceOrder) and (values["order_id"] is not None or values["client_order_id"] is None):
-        # With both ids, the order id counts. With neither, no order is found, since none has the id 0.
-        values["order_id"] = _within_range(values["order_id"] or 0)
-        values["client_order_id"] = None
-    if values.get("spend") is not None and values["quantity"] != Number(0, 0):
-        return Malformed("quantity must be Number(0, 0) in an order with spend")
-    result: Command = kind(**values)
-    return result
+            values[place] = converter.convert(value)
+        except (TypeError, ValueError, KeyError, OverflowError):
+            return Malformed(f"{converter.name} must be {converter.expected}, not {ascii(value)[:60]}")
+    result: Any = tuple.__new__(kind, values)
+    if kind is CancelOrder or kind is ReplaceOrder:
+        result = _with_one_id(result)
+    elif getattr(result, "spend", None) is not None and result.quantity != (0, 0):
+        result = Malformed("quantity must be Number(0, 0) in an order with spend")
+    typed: Command = result
+    return typed
 
 
-def _value(field: Field, value: Any) -> object:
-    kind = field.kind
-    if isinstance(kind, Flag):
-        return bool(value)
-    if isinstance(kind, Word):
-        return type(kind.members[0])(index(value))
-    if isinstance(kind, Amount):
-        mantissa, decimals = value
-        return _number(index(mantissa), index(decimals))
-    if isinstance(kind, Whole):
-        return _within_range(int(value)) if field.type is Time else index(value)
-    if isinstance(kind, Text):
-        return _text(value)
-    return tuple([_text(account) for account in value])
+def _with_one_id(command: Any) -> Any:
+    """The order id wins over the client order id. A command with neither gets the id 0, which no order has."""
+    if command.order_id is None and command.client_order_id is not None:
+        return command
+    return command._replace(order_id=_within_range(command.order_id or 0), client_order_id=None)
+
+
+@final
+class _Converter:
+    """`convert` gives a value the type of one field, or raises. `expected` says in words what it accepts."""
+
+    __slots__ = ("convert", "expected", "is_optional", "name")
+
+    def __init__(self, field: Field) -> None:
+        kind = field.kind
+        self.name = field.name
+        self.is_optional = field.is_optional
+        self.convert: Any
+        if isinstance(kind, Text):
+            self.convert, self.expected = _text, f"a string of at most {_MOST_CHARACTERS:,} characters"
+        elif isinstance(kind, Word):
+            enum: Any = type(kind.members[0])
+            members = {member.value: member for member in enum}
+            self.convert, self.expected = members.__getitem__, f"a member of {enum.__name__}"
+        elif isinstance(kind, Amount):
+            self.convert, self.expected = _number, "a Number of two integers, such as Number(10025, decimals=2)"
+        elif isinstance(kind, Whole):
+            self.convert, self.expected = _time if field.type is Time else index, "an integer"
+        elif isinstance(kind, Flag):
+            self.convert, self.expected = {None: False, False: False, True: True}.__getitem__, "True or False"
+        else:
+            self.convert, self.expected = _texts, "a tuple of strings"
 
 
 def _text(value: Any) -> str:
     text: str = value if isinstance(value, str) else str(index(value))
+    if len(text) > _MOST_CHARACTERS:
+        raise ValueError("too long")
     text.encode()  # Raises for half of a surrogate pair.
     return text
+
+
+def _texts(values: Any) -> tuple[str, ...]:
+    return tuple([_text(value) for value in values])
+
+
+def _time(value: Any) -> int:
+    return _within_range(int(value) if isinstance(value, float) else index(value))
 
 
 def _within_range(value: int) -> int:
     return min(max(0, value), MAX_INTEGER)
 
 
-def _number(mantissa: int, decimals: int) -> Number:
-    """A mantissa beyond 64 bits becomes one that the engine refuses for the same reason."""
-    if abs(decimals) > 2 * MAX_DECIMALS:
+def _number(value: Any) -> object:
+    """A mantissa beyond 64 bits is replaced by a smaller one that the engine refuses for the same reason."""
+    mantissa, decimals = value
+    mantissa, decimals = index(mantissa), index(decimals)
+    if not -_MOST_DECIMALS <= decimals <= _MOST_DECIMALS:
         raise ValueError("too many decimals")
     if decimals < 0:
         mantissa, decimals = mantissa * 10**-decimals, 0
-    if abs(mantissa) > MAX_INTEGER:
+    if not -MAX_INTEGER <= mantissa <= _HIGHEST_MANTISSA:
         mantissa, decimals = Number(mantissa, decimals).in_lowest_terms()
-    return Number(min(max(-MAX_INTEGER, mantissa), 2 * MAX_INTEGER), decimals)
+        mantissa = min(max(-MAX_INTEGER, mantissa), _HIGHEST_MANTISSA)
+    return tuple.__new__(Number, (mantissa, decimals))
 
 
-def _expected(field: Field) -> str:
-    kind = field.kind
-    if isinstance(kind, Word):
-        return f"a member of {type(kind.members[0]).__name__}"
-    if isinstance(kind, Amount):
-        return "a Number of two integers, such as Number(10025, decimals=2)"
-    if isinstance(kind, Whole):
-        return "an integer"
-    if isinstance(kind, Flag):
-        return "True or False"
-    return "a string" if isinstance(kind, Text) else "a tuple of strings"
+_CONVERTERS: Final = {
+    kind: [_Converter(field) for field in fields] for kind, fields in zip(COMMAND_CLASSES, COMMAND_FIELDS, strict=True)
+}

@@ -91,6 +91,7 @@ def test_an_entry_may_have_lists_and_the_numbers_of_numpy():
     [
         (ORDER._replace(price=Number(np.int64(10_000), np.int8(2)), side=np.int64(1)), ORDER),
         (ORDER._replace(price=Number(1, -2)), ORDER),
+        (ORDER._replace(price=(1_001, 3)), ORDER._replace(price=Number(1_001, 3))),
         (ORDER._replace(price=Number(10**30, 28)), ORDER),
         (ORDER._replace(client_order_id=7, post_only=0), ORDER),
         (ORDER._replace(post_only=np.True_), ORDER._replace(post_only=True)),
@@ -121,7 +122,11 @@ def test_a_number_far_beyond_64_bits_is_refused_with_its_reason(mantissa, reason
         (ORDER._replace(price="100.25"), "price must be a Number of two integers"),
         (ORDER._replace(quantity=None), "quantity must be a Number of two integers"),
         (ORDER._replace(side="buy"), "side must be a member of Side, not 'buy'"),
-        (ORDER._replace(account=1.5), "account must be a string, not 1.5"),
+        (ORDER._replace(account=1.5), "account must be a string"),
+        (ORDER._replace(client_order_id="x" * 70_000), "client_order_id must be a string of at most 10,000"),
+        (ORDER._replace(price=Number(5, 40)), "price must be a Number of two integers"),
+        (ORDER._replace(post_only="false"), "post_only must be True or False, not 'false'"),
+        (ORDER._replace(not_after="5"), "not_after must be an integer, not '5'"),
         (ORDER._replace(spend=Number(5, 0)), "quantity must be Number(0, 0) in an order with spend"),
         (BETA._replace(tick_size=0.01), "tick_size must be a Number of two integers"),
     ],
@@ -134,7 +139,8 @@ def test_any_other_value_is_refused_by_the_name_of_its_field_and_the_entry_goes_
 
 
 integers = st.integers(-3, 6) | st.integers(-(2**70), 2**70)
-junk = st.none() | st.booleans() | integers | st.floats() | st.text(max_size=3) | st.builds(Number, integers, integers)
+pairs = st.builds(Number, integers, integers) | st.tuples(integers, integers) | st.lists(integers, max_size=3)
+junk = st.none() | st.booleans() | integers | st.floats() | st.text(max_size=3) | pairs
 
 
 @given(
