@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from enum import Enum
 from hashlib import blake2b
-from itertools import takewhile
 
 import cbor2
 import msgspec
@@ -104,7 +103,6 @@ from raftbook.vocabulary.types import (
     TransferType,
 )
 from tests.support.compiled import replaces_names
-from tests.support.sample_orders import later_fields
 from tests.support.strategies import (
     any_numbers,
     commands,
@@ -908,8 +906,10 @@ def without_money(command):
 
 def plain(value):
     if isinstance(value, OrderState):
-        unset = takewhile(lambda field: field is None, reversed(later_fields(value).values()))
-        return plain(astuple(value)[: len(astuple(value)) - len([*unset])])
+        fields = plain(astuple(value))
+        while fields[-1] is None:  # Fields at the end are left out while they are not set.
+            fields.pop()
+        return fields
     if isinstance(value, msgspec.Struct):
         return plain(astuple(value))
     if isinstance(value, tuple | list):

@@ -1,4 +1,4 @@
-"""The compiled engine: what is compiled, and that it is the same engine. CI runs this interpreted, without a compiler.
+"""The compiled engine: what is compiled, and that it is the same engine.
 
 `make test-compiled` compiles it, and runs this and all other tests against what it made.
 """

@@ -88,7 +88,7 @@ class Submitting:
         deadline = clock() + wait_s
         refusals: list[RaftbookError] = []
         cause = late = f"no command was executed in {wait_s:g} s; is there a leader?"
-        is_heard = False  # While one node answers, the cause is not that others are down.
+        has_answer = False  # If one node answers, the error does not blame another that is down.
         while delivery.undecided:
             url = self._nodes.current
             left_s = max(0.0, deadline - clock())
@@ -96,7 +96,7 @@ class Submitting:
                 if not await self._attempt(url, delivery, min(ATTEMPT_WAIT_S, left_s)):
                     break
                 refusals.clear()
-                cause, is_heard = late, True
+                cause, has_answer = late, True
             except LostAnswerError as error:
                 cause = str(error)
             except (UnreachableError, ProblemError) as error:
@@ -105,7 +105,7 @@ class Submitting:
                         raise delivery.outcome_unknown(str(error)) from error
                     raise
                 refusals.append(error)
-                if not is_heard or len(refusals) >= len(self._nodes):
+                if not has_answer or len(refusals) >= len(self._nodes):
                     cause = str(error)
             if not delivery.undecided:
                 break

@@ -397,16 +397,15 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     ReplaceOrder: {6: 1, 9: 1},
     AddInstrument: {6: 1, 13: 1, 19: 3},
 }
-"""How many fields a command had at first, when `not_after` was the last, and after each time that it got more. Each
-number has the feature level from which on it is valid.
+"""The numbers of fields that a command may have, each with the first feature level that allows it.
+
+In the shortest form, `not_after` is the last field.
 """
 
 
 def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tuple[int, ...]:
     """How many fields such a command may have in the log."""
-    levels = FIELD_COUNTS.get(kind)
-    if levels is None:
-        return (len(kind._fields),)
+    levels = FIELD_COUNTS.get(kind, {len(kind._fields): 1})
     return tuple([count for count, level in levels.items() if level <= feature_level])
 
 

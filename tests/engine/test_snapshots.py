@@ -86,6 +86,7 @@ class TestSnapshot:
             ("order[7] = 1", "post_only: Expected `bool`, got `int`"),
             ("order[8] = '100'", "price: Expected `int . null`, got `str`"),
             ("order.append(None)", "fee"),
+            ("order.append('1')", "maker_fee: Expected `int.*got `str`"),
             ("order[1] = 'a b'", "client_order_id: Expected `str` matching regex"),
             ("order[2] = ''", "account: Expected `str` matching regex"),
             ("order[3] = 'NONE'", "belongs to an unknown instrument, 'NONE'"),
