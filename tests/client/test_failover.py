@@ -214,7 +214,19 @@ async def test_where_nobody_executes_anything_the_outcome_is_unknown_in_time(cli
     assert caught.value.client_order_ids == ("a1",)
 
 
-async def test_while_one_node_answers_the_error_does_not_blame_another_that_is_down(client, nodes, monkeypatch):
+@pytest.mark.parametrize("refusal_s", [0, 0.6], ids=["the live node is asked last", "the dead node is asked last"])
+async def test_while_one_node_answers_the_error_does_not_blame_another_that_is_down(
+    client, nodes, monkeypatch, refusal_s
+):
+    attempt, asked = submitting.Submitting._attempt, []
+
+    async def slow_the_second_time(self, url, *arguments):
+        asked.append(url)
+        if asked == [nodes.first, nodes.second, nodes.first]:
+            await asyncio.sleep(refusal_s)
+        return await attempt(self, url, *arguments)
+
+    monkeypatch.setattr(submitting.Submitting, "_attempt", slow_the_second_time)
     monkeypatch.setattr(submitting, "ATTEMPT_WAIT_S", 0.05)
     await client.cluster()
     nodes.service.stall()
