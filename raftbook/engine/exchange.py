@@ -263,8 +263,7 @@ class Exchange(State):
                 journal.end_command(self._execute(number))
 
     def _execute_object(self, command: Command) -> Order | bytes | None:
-        command = converted(command)
-        command = fault_of_form(type(command), field_count(command), self.feature_level) or command
+        command = fault_of_form(type(command), field_count(command), self.feature_level) or converted(command)
         if isinstance(command, Malformed):
             self._execute_malformed(command)
             return None

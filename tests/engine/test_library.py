@@ -140,6 +140,11 @@ def test_any_other_value_is_refused_by_the_name_of_its_field_and_the_entry_goes_
     assert next_one.accepted
 
 
+def test_a_field_of_a_higher_feature_level_is_refused_as_such_whatever_its_value():
+    [execution] = exchange_with().apply(2, Entry(0, (Run("mine", 1, (BETA._replace(max_notional=Number(0, 37)),)),)))
+    assert execution.events[0].detail == "wrong number of fields for this command type"
+
+
 integers = st.integers(-3, 6) | st.integers(-(2**70), 2**70)
 pairs = st.builds(Number, integers, integers) | st.tuples(integers, integers) | st.lists(integers, max_size=3)
 junk = st.none() | st.booleans() | integers | st.floats() | st.text(max_size=3) | pairs
