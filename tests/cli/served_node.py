@@ -16,8 +16,11 @@ from tests.support.server import free_listener, serve, url_of
 
 
 @contextmanager
-def served_node(*commands):
-    """Yields the URL of a node that has ACME, and has executed `commands`."""
+def served_node(*commands, entry_takes_s=0):
+    """Yields the URL of a node that has ACME, and has executed `commands`.
+
+    Later commands are executed `entry_takes_s` of log time after they came in.
+    """
     ready, done = threading.Event(), threading.Event()
     urls = []
 
@@ -29,6 +32,7 @@ def served_node(*commands):
                 await client.add_instrument(ACME)
                 for command in commands:
                     await client.submit(command)
+            service.entry_takes_ns = entry_takes_s * 10**9
             urls.append(url)
             ready.set()
             await asyncio.to_thread(done.wait)

@@ -33,12 +33,12 @@ def test_a_cancel_or_replace_may_name_the_symbol_of_its_order():
 
 def test_a_command_is_valid_for_as_long_as_it_says():
     order = ("--symbol", "ACME", "--side", "buy", "--quantity", "1", "--price", "1", "--client-order-id", "a1")
-    with served_node() as url:
+    with served_node(entry_takes_s=600) as url:
         for command in (("submit", *order), ("replace", "--client-order-id", "a1", "--price", "2"), ("cancel-all",)):
             account = ("--account", "alice")
-            (report,), _ = run(url, *command, *account, "--valid-for", "0.000000001")
+            (report,), _ = run(url, *command, *account, "--valid-for", "500")
             assert (report["status"], report["reason"]) == ("rejected", "submission_expired")
-            (report,), _ = run(url, *command, *account, "--valid-for", "60")
+            (report,), _ = run(url, *command, *account, "--valid-for", "700")
             assert report["status"] == "accepted"
         _, error = run(url, "cancel", "--client-order-id", "a1", "--valid-for", "100000")
         assert "--valid-for: 100000 is out of range" in error

@@ -75,6 +75,8 @@ class DirectService:
         self.is_awaited = False
         self.busy_answers = 0
         """How many submissions are refused as if the intake were full."""
+        self.entry_takes_ns = 0
+        """How much more log time passes before each entry, as in a slow cluster."""
         self._origin = "direct-1"
         self._executions: list[Execution | None] = []
         self._waiting: list[bytes] = []
@@ -277,6 +279,7 @@ class DirectService:
 
     def _apply(self, runs: list[RawRun]) -> None:
         index = self.state.index + 1
+        self.pass_time(self.entry_takes_ns)
         executions = self.state.apply(index, encode_entry(START_TIME + self._passed_ns + index * STEP, runs))
         for execution in executions:
             self._executions[execution.sequence - 1] = execution
