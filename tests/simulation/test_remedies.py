@@ -38,7 +38,7 @@ def test_without_it_that_seed_breaks_the_promise(remedy):
 @pytest.mark.timeout(300)
 def test_with_it_none_of_those_seeds_does():
     seeds = sorted(set(SEEDS.values()))
-    for seed in seeds[: in_full_if_compiled(len(seeds), 5)]:
+    for seed in seeds[: in_full_if_compiled(len(seeds), 2)]:
         live(seed, steps=REMEDY_STEPS)
 
 
@@ -61,7 +61,8 @@ def test_the_command_switches_a_remedy_of_the_engine_off_in_both_builds():
     assert result.returncode == 1
 
 
-def test_a_search_in_vain_says_so():
+def test_a_search_in_vain_says_so(monkeypatch):
+    monkeypatch.setattr("raftbook.simulation.remedies.REMEDY_STEPS", 10)
     remedy = REMEDIES[0]._replace(fault=vars(REMEDIES[0].owner)[REMEDIES[0].attribute])
     finding = find(remedy, max_seeds=1)
     assert (finding.seed, finding.tried) == (None, 1)

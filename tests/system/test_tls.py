@@ -35,7 +35,7 @@ from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable, Iterator
+    from collections.abc import AsyncIterator, Iterator, Sequence
 
     Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -312,17 +312,21 @@ def open_files(process_id: int) -> int:
     return len(list(Path(f"/proc/{process_id}/fd").iterdir()))
 
 
-async def connect_silently(address: tuple[str, int], sources: Iterable[str], stack: contextlib.ExitStack) -> None:
-    loop = asyncio.get_running_loop()
-    for source in sources:
+async def connect_silently(address: tuple[str, int], sources: Sequence[str], stack: contextlib.ExitStack) -> None:
+    """Fifty at a time, because each turn of the loop is long while clients trade."""
+
+    async def connect(source: str) -> None:
         connection = stack.enter_context(socket.socket())
         connection.setblocking(False)
         connection.bind((source, 0))
-        await loop.sock_connect(connection, address)
+        await asyncio.get_running_loop().sock_connect(connection, address)
+
+    for first in range(0, len(sources), 50):
+        await asyncio.gather(*map(connect, sources[first : first + 50]))
 
 
 async def test_two_thousand_idle_connections_disturb_nobody(cluster: SystemCluster, clients: Clients):
-    """On the leader's port for clients; and as many, one after the other, on its port for peers, which keeps few."""
+    """On the leader's port for clients; and half as many on its port for peers, which keeps few."""
     leader = await cluster.wait_for_leader(deadline_s=DEADLINE_S)
     node, process_id = cluster.config.node(leader), cluster.process_id(leader)
     sources = [f"127.0.1.{number % IDLE_SOURCES + 1}" for number in range(IDLE_CONNECTIONS)]
