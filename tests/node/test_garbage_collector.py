@@ -140,13 +140,13 @@ def test_the_young_stay_few_where_the_old_go_as_they_come(tuned):
 
 def test_what_is_restored_is_never_looked_at(tuned):
     tune_garbage_collector()
-    frozen, looks = gc.get_freeze_count(), sum(stats["collections"] for stats in gc.get_stats())
+    looks = sum(stats["collections"] for stats in gc.get_stats())
     with contextlib.suppress(OSError), without_looks():
         restored = [[number] for number in range(100_000)]
         raise OSError("the disk refuses")
     assert gc.isenabled()
     assert sum(stats["collections"] for stats in gc.get_stats()) == looks
-    assert gc.get_freeze_count() - frozen >= len(restored)
+    assert set(map(id, restored)).isdisjoint(map(id, gc.get_objects())), "no generation has any of them"
 
 
 @pytest.mark.parametrize("traffic", [http_traffic, stream_traffic])
