@@ -164,10 +164,10 @@ async def test_it_runs_where_a_loop_runs_already(served):
 
 
 def test_where_no_node_answers_connecting_fails_and_leaves_no_thread():
-    before = threading.active_count()
+    before = set(threading.enumerate())
     with pytest.raises(UnreachableError):
         raftbook.connect("http://127.0.0.1:1")
-    assert threading.active_count() == before
+    assert set(threading.enumerate()) <= before
     with pytest.raises(ConfigError):
         SyncClient("nonsense")
 
