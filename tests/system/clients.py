@@ -134,7 +134,11 @@ class Clients:
         origin, sequence = attempt.report["origin"], attempt.report["origin_sequence"]
         async with asyncio.timeout(DEADLINE_S):
             while attempt.outcome != "definite":
-                (report,) = await client.collect(origin, sequence, 1, wait_s=WAIT_S)
+                try:
+                    (report,) = await client.collect(origin, sequence, 1, wait_s=WAIT_S)
+                except UnreachableError:  # On a busy machine, this process may stand still for longer than TIMEOUT_S.
+                    await asyncio.sleep(POLL_S)
+                    continue
                 if report["status"] != "pending":
                     attempt.report, attempt.outcome, attempt.answered_at = report, "definite", time.monotonic()
         return attempt.report
