@@ -68,7 +68,7 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """Each voter more is one more disk and link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 3
+NEWEST_LEVEL: Final = 4
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
 
 PERCENT_DECIMALS: Final = 2
