@@ -2,14 +2,17 @@
 
 Over all accounts, the balances of an asset always add up to `came_in`: its deposits minus its withdrawals. Together
 with all credit limits, this fits 64 bits. So no balance can leave them, and no trade needs to check it.
+
+A reference is known for TRANSFERS_KEPT_NS, whatever the load: a forgotten one would be paid again. So from feature
+level 4 on, when the memory for references is full, new transfers are refused until the oldest may be forgotten.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.amounts import Refusal, decimal_text
+from raftbook.engine.closed_orders import KEPT_IN_ALL
 from raftbook.engine.listing import Balance
 from raftbook.vocabulary.codes import (
     ACCOUNT_CHANGED,
@@ -32,6 +35,10 @@ MoneyCommand = Deposit | Withdraw | Transfer
 _TOO_MUCH: Final = Refusal(
     Reason.OUT_OF_RANGE, "all balances and credit limits of the asset together would not fit 64 bits"
 )
+_TOO_MANY: Final = (
+    "the exchange remembers as many references as it can, and none is older than 30 days; nothing was moved. Send the "
+    "transfer again later, with the same reference"
+)
 _TYPES: Final = {Deposit: TransferType.DEPOSIT, Withdraw: TransferType.WITHDRAW, Transfer: TransferType.TRANSFER}
 
 
@@ -53,7 +60,9 @@ def transfer(state: State, command: MoneyCommand) -> None:
     answer = AnsweredTransfer(
         account, command.reference, _TYPES[type(command)], command.asset, amount, to_account, journal.time
     )
-    answered = _transfers_of(state, account)
+    if state.feature_level < 4:
+        state.funds.forget_old(account, journal.time, state.registry.closed.kept)
+    answered = state.funds.transfers.get(account)
     known = None if answered is None else answered.get(command.reference)
     if known is not None:
         if not answer.is_copy_of(known):
@@ -67,6 +76,9 @@ def transfer(state: State, command: MoneyCommand) -> None:
     if state.is_late(command.not_after):
         state.refuse(Reason.SUBMISSION_EXPIRED)
         return
+    if not _make_room(state):
+        state.refuse(Reason.TOO_MANY_TRANSFERS, _TOO_MANY)
+        return
     refusal = _move(state, command)
     if refusal is None:
         state.funds.remember(answer)
@@ -76,15 +88,16 @@ def transfer(state: State, command: MoneyCommand) -> None:
         state.refuse(refusal.reason, refusal.detail)
 
 
-def _transfers_of(state: State, account: str) -> OrderedDict[str, AnsweredTransfer] | None:
-    """Those that are known. Forgets the old ones, which takes O(1) for each transfer that there ever was."""
-    answered = state.funds.transfers.get(account)
-    while answered is not None and len(answered) > state.registry.closed.kept:
-        oldest = next(iter(answered.values()))
-        if state.journal.time <= oldest.time + TRANSFERS_KEPT_NS:
-            break
-        del answered[oldest.reference]
-    return answered
+def _make_room(state: State) -> bool:
+    """Forgets old references if there are too many for one more. Returns whether it may be added. O(1)."""
+    queue, most = state.funds.queue, KEPT_IN_ALL * state.registry.closed.kept
+    if queue is None or len(queue) < most:
+        return True
+    count = len(queue)
+    for _ in range(2):  # There may have been more than `most` when the level was raised.
+        if len(queue) >= most and state.journal.time > queue[0].time + TRANSFERS_KEPT_NS:
+            state.funds.forget(queue.popleft())
+    return len(queue) < count
 
 
 def _move(state: State, command: MoneyCommand) -> Refusal | None:

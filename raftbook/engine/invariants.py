@@ -82,6 +82,7 @@ def check_state(state: State) -> None:
     _check_api_keys(state)
     _check_nodes(state)
     _check_accounts(state)
+    _check_transfers(state)
     check_money(state)
 
 
@@ -502,6 +503,30 @@ def _check_nodes(state: State) -> None:
         _require(node.removed_at is None or not node.is_voter, f"{name}: has no vote when it is removed")
         removed_at = state.journal.log_index if node.removed_at is None else node.removed_at
         _require(node.added_at <= removed_at <= state.journal.log_index, f"{name}: was added, then removed, by the log")
+    old = state.old_invitations
+    _require(state.feature_level > 3 or not old, "there are old invitations from feature level 4 on")
+    _require(len(old) <= state.registry.closed.kept, "a bounded number of old invitations")
+    _require(not any(node.invitation in old for node in nodes.values()), "no known node has an old invitation")
+    times = [*old.values(), state.journal.time]
+    _require(times == sorted(times), "old invitations are in the order of log time")
+
+
+def _check_transfers(state: State) -> None:
+    """Their number is not checked: there may have been more than the limit when the level was raised."""
+    transfers, queue = state.funds.transfers, state.funds.queue
+    _require((queue is not None) is (state.feature_level > 3), "transfers share a queue from feature level 4 on")
+    if queue is None:
+        return
+    _require(all(transfers.values()), "an account is listed only while it has references")
+    _require(sum(map(len, transfers.values())) == len(queue), "every known transfer is in the queue once")
+    time = 0
+    for answered in queue:
+        let_others_run()
+        of_account = transfers.get(answered.account)
+        is_found = of_account is not None and of_account.get(answered.reference) is answered
+        _require(is_found, "a transfer is found under its account and reference")
+        _require(time <= answered.time <= state.journal.time, "transfers are in the order of log time")
+        time = answered.time
 
 
 def _check_accounts(state: State) -> None:

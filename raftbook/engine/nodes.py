@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.vocabulary.codes import NODE_ADDED, NODE_PROMOTED, NODE_REMOVED
 from raftbook.vocabulary.records import NodeRecord
-from raftbook.vocabulary.types import MOST_NODES, MOST_VOTERS, Reason
+from raftbook.vocabulary.types import INVITATIONS_KEPT_NS, MOST_NODES, MOST_VOTERS, Reason
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.commands import AddNode, PromoteNode, RemoveNode
 
 _TOO_MANY_VOTERS: Final = f"{MOST_VOTERS} nodes have a vote or are to get one; remove one of them first"
+_SPENT: Final = "this invitation has added a node that was removed; create another one with `raftbook cluster token`"
+_TOO_MANY_INVITATIONS: Final = "too many nodes have joined and were removed within a day; try again later"
 
 
 def add_node(state: State, command: AddNode) -> None:
@@ -41,16 +43,41 @@ def add_node(state: State, command: AddNode) -> None:
             Reason.NODE_EXISTS,
             "this invitation has added another node; create one with `raftbook cluster token`",
         )
+    elif invitation is not None and state.feature_level > 3 and state.is_spent(invitation):
+        state.refuse(Reason.NODE_EXISTS, _SPENT)
     elif node.is_voter and _voter_count(others) == MOST_VOTERS:
         state.refuse(Reason.TOO_MANY_VOTERS, _TOO_MANY_VOTERS)
     elif len(others) < MOST_NODES:
-        _keep(state, NODE_ADDED, node)
+        _add(state, node, None if known is None or known.removed_at is None else known)
     elif removed:
-        first = min(removed, key=attrgetter("removed_at"))
-        state.nodes = {other.node_id: other for other in others if other is not first}
-        _keep(state, NODE_ADDED, node)
+        _add(state, node, min(removed, key=attrgetter("removed_at")))
     else:
         state.refuse(Reason.TOO_MANY_NODES, f"the cluster has {MOST_NODES} nodes; remove one that is not needed")
+
+
+def _add(state: State, node: NodeRecord, replaced: NodeRecord | None) -> None:
+    """`replaced` is the removed node whose record makes room for this one."""
+    if replaced is not None:
+        if not _remember_invitation(state, replaced.invitation):
+            state.refuse(Reason.TOO_MANY_NODES, _TOO_MANY_INVITATIONS)
+            return
+        if replaced.node_id != node.node_id:
+            state.nodes = {other.node_id: other for other in state.nodes.values() if other is not replaced}
+    _keep(state, NODE_ADDED, node)
+
+
+def _remember_invitation(state: State, invitation: str | None) -> bool:
+    """Keeps the invitation of a record that is dropped. Returns False if there is no room for it."""
+    if invitation is None or state.feature_level < 4:
+        return True
+    old = state.old_invitations
+    if len(old) >= state.registry.closed.kept:
+        oldest = next(iter(old))
+        if state.journal.time <= old[oldest] + INVITATIONS_KEPT_NS:
+            return False
+        del old[oldest]
+    old[invitation] = state.journal.time
+    return True
 
 
 def promote_node(state: State, command: PromoteNode) -> None:

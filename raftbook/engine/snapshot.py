@@ -92,6 +92,7 @@ def take_snapshot(state: State) -> list[PlainValue]:
         plain((keys.most_keys, [*keys.records.values()])) if has_keys else None,
         plain([*state.nodes.values()]) if has_nodes else None,
         plain(_money_of(state)),
+        plain([*state.old_invitations.items()]) if state.old_invitations else None,
     ]
     return write_row(ExchangeRow, values)
 
@@ -119,7 +120,7 @@ def _refused_order_to_list(refused: RefusedOrder) -> list[PlainValue]:
 
 
 def _money_of(state: State) -> list[object] | None:
-    """The fields of a MoneyRow, None if all of them are empty."""
+    """The fields of a MoneyRow, None if all of them are empty and the snapshot ends here."""
     funds, books = state.funds, state.books
     settlements = [(symbol, book.listing.settlement) for symbol, book in sorted(books.items())]
     lists: list[object] = [
@@ -137,9 +138,9 @@ def _money_of(state: State) -> list[object] | None:
             for account, fees in sorted(settlement.own_fees.items())
         ],
         [record for _, record in sorted(state.accounts.items())],
-        [transfer for _, account in sorted(funds.transfers.items()) for transfer in account.values()],
+        funds.known_transfers(),
     ]
-    return lists if any(lists) else None
+    return lists if any(lists) or state.old_invitations else None
 
 
 def restore_into(state: State, data: object, *, use_up: bool) -> None:
@@ -174,12 +175,7 @@ def restore_into(state: State, data: object, *, use_up: bool) -> None:
         _restore_keys(state.api_keys, *row.api_keys)
         if len(state.api_keys.records) == 0 and state.api_keys.most_keys == MOST_KEYS and state.feature_level == 1:
             raise ValueError(f"snapshot: without API keys it has version {_VERSION_WITHOUT_KEYS}")
-    if (state.feature_level > 1) is not isinstance(row.nodes, list):
-        raise ValueError("snapshot: it has nodes from feature level 2 on")
-    if isinstance(row.nodes, list):
-        state.nodes = {node.node_id: NodeRecord(*node) for node in row.nodes}
-        if len(state.nodes) != len(row.nodes):
-            raise ValueError("snapshot: a node occurs twice")
+    _restore_nodes(state, row)
 
     own_fees: dict[str, dict[str, Fees]] = {}
     money = row.money if isinstance(row.money, MoneyRow) else None
@@ -203,6 +199,19 @@ def restore_into(state: State, data: object, *, use_up: bool) -> None:
         check_state(state)
     except AssertionError as error:
         raise ValueError(f"snapshot: {error}") from error
+
+
+def _restore_nodes(state: State, row: ExchangeRow) -> None:
+    if (state.feature_level > 1) is not isinstance(row.nodes, list):
+        raise ValueError("snapshot: it has nodes from feature level 2 on")
+    if isinstance(row.nodes, list):
+        state.nodes = {node.node_id: NodeRecord(*node) for node in row.nodes}
+        if len(state.nodes) != len(row.nodes):
+            raise ValueError("snapshot: a node occurs twice")
+    if isinstance(row.old_invitations, list):
+        state.old_invitations = dict(row.old_invitations)
+        if not 0 < len(state.old_invitations) == len(row.old_invitations):
+            raise ValueError("snapshot: the list of old invitations is empty, or one occurs twice")
 
 
 def _restore_accounts(state: State, money: MoneyRow) -> None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections import OrderedDict
+from collections import OrderedDict, deque
+from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING, final
 
@@ -19,7 +20,7 @@ from raftbook.engine.request import Request
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
-from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
+from raftbook.vocabulary.types import MAX_INTEGER, TRANSFERS_KEPT_NS, Number, Role
 
 if TYPE_CHECKING:
     from raftbook.engine.order import Order
@@ -72,16 +73,18 @@ class ApiKeys:
 class Funds:
     """`assets`, `came_in` and `credit` are by asset. `credit` is the sum of all its credit limits.
 
-    `transfers` holds, for each account and by reference, what was answered, the oldest first.
+    `transfers` holds, for each account and by reference, what was answered, the oldest first. From feature level 4 on,
+    `queue` has those of all accounts, in the order in which they are forgotten. Before, it is None.
     """
 
-    __slots__ = ("assets", "came_in", "credit", "transfers")
+    __slots__ = ("assets", "came_in", "credit", "queue", "transfers")
 
     def __init__(self) -> None:
         self.assets: dict[str, AssetRecord] = {}
         self.came_in: dict[str, int] = {}
         self.credit: dict[str, int] = {}
         self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
+        self.queue: deque[AnsweredTransfer] | None = None
 
     def add_asset(self, record: AssetRecord) -> None:
         self.assets[record.asset] = record
@@ -98,6 +101,36 @@ class Funds:
 
     def remember(self, answered: AnsweredTransfer) -> None:
         self.transfers.setdefault(answered.account, OrderedDict())[answered.reference] = answered
+        if self.queue is not None:
+            self.queue.append(answered)
+
+    def forget(self, answered: AnsweredTransfer) -> None:
+        of_account = self.transfers[answered.account]
+        del of_account[answered.reference]
+        if not of_account:
+            del self.transfers[answered.account]
+
+    def forget_old(self, account: str, now: int, kept: int) -> None:
+        """At feature level 3: forget the account's old transfers, except its last `kept`. O(1) for each one."""
+        answered = self.transfers.get(account)
+        while answered is not None and len(answered) > kept:
+            oldest = next(iter(answered.values()))
+            if now <= oldest.time + TRANSFERS_KEPT_NS:
+                break
+            self.forget(oldest)
+
+    def share(self, now: int, kept: int) -> None:
+        """Begin with feature level 4. The transfers so far are sorted by time, then by account. O(n log n)."""
+        if self.queue is None:
+            for account in self.transfers:
+                self.forget_old(account, now, kept)
+            self.queue = deque(sorted(self.known_transfers(), key=attrgetter("time")))
+
+    def known_transfers(self) -> list[AnsweredTransfer]:
+        """All of them, in the order of a snapshot."""
+        if self.queue is not None:
+            return list(self.queue)
+        return list(chain.from_iterable([self.transfers[account].values() for account in sorted(self.transfers)]))
 
     def balances(self, registry: OrderRegistry, account: str | None, asset: str | None) -> list[BalanceRecord]:
         """Those that are not zero, sorted by account and asset."""
@@ -119,7 +152,8 @@ class State:
     `watermarks` holds, per origin, the sequence of its last executed submission. `request` is the command at work.
     `feature_level` says which rules apply. `nodes` has every node by its id, including removed ones; each change makes
     a new dictionary, so whoever keeps the last one notices a change. `accounts` has those that are blocked, or have a
-    `cancel_at`. `cancel_times` has these times, each with its account, the earliest first.
+    `cancel_at`. `cancel_times` has these times, each with its account, the earliest first. `old_invitations` has those
+    of nodes that are no longer in `nodes`, each with the log time since when, the oldest first.
     """
 
     __slots__ = (
@@ -131,6 +165,7 @@ class State:
         "instruments",
         "journal",
         "nodes",
+        "old_invitations",
         "refusal",
         "refused_orders",
         "registry",
@@ -145,6 +180,7 @@ class State:
         self.refused_orders = RefusedOrders()
         self.api_keys = ApiKeys(most_keys)
         self.nodes: dict[str, NodeRecord] = {}
+        self.old_invitations: dict[str, int] = {}
         self.funds = Funds()
         self.accounts: dict[str, AccountRecord] = {}
         self.cancel_times: list[tuple[int, str]] = []
@@ -164,6 +200,13 @@ class State:
         self.request.feature_level = level
         if level > 1:
             self.registry.closed.share()
+        if level > 3:
+            self.funds.share(self.journal.time, self.registry.closed.kept)
+
+    def is_spent(self, invitation: str) -> bool:
+        """Whether the invitation has added a node that was removed since. O(nodes)."""
+        removed = [node.invitation for node in self.nodes.values() if node.removed_at is not None]
+        return invitation in removed or invitation in self.old_invitations
 
     def closed_order(self, closed: bytes) -> Order:
         """A closed order as it was."""

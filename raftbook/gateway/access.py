@@ -111,7 +111,19 @@ class AccessControl:
             return None
         cluster = self._service.config.cluster.name
         invitation = self.authenticator.check_join_token(token, cluster, time.time_ns()).invitation
-        return JoiningCaller(invitation, lambda count: self.of_addresses.charge(address_of(scope), count))
+
+        def check_current() -> None:
+            if self._service.state.exchange.is_spent(invitation):
+                raise unauthenticated(
+                    "this token has added a node that was removed, and it works only once; create another one with "
+                    "`raftbook cluster token`",
+                    "key_revoked",
+                )
+
+        check_current()
+        return JoiningCaller(
+            invitation, lambda count: self.of_addresses.charge(address_of(scope), count), check_current
+        )
 
     def caller(self, record: KeyRecord | None, address: str) -> Caller:
         """The caller of the current request. Counts the request for its key."""

@@ -86,16 +86,19 @@ class Caller:
 
 
 class JoiningCaller(Caller):
-    """A machine with a join token. It may add one new node and read market data."""
+    """A machine with a join token. It may add one new node, and get what this node needs until it is removed."""
 
     __slots__ = ("_invitation",)
 
-    def __init__(self, invitation: str, count_requests: Callable[[int], None]) -> None:
+    def __init__(
+        self, invitation: str, count_requests: Callable[[int], None], check_current: Callable[[], object]
+    ) -> None:
         record = KeyRecord(invitation, "join token", Role.READ, (), "", 0)
-        super().__init__(record, count_requests)
+        super().__init__(record, count_requests, check_current)
         self._invitation = invitation
 
     def check_command(self, command: Command) -> None:
+        self.check_current()  # Its node may have been removed while the body arrived.
         if not isinstance(command, AddNode) or command.is_voter or command.invitation != self._invitation:
             raise _forbidden("this token is for one new node without a vote")
 

@@ -3,8 +3,9 @@
     rb_join_<key id>_<valid until, seconds since the epoch>_<invitation>_<signature>.<certificate of the CA>
 
 Nodes need not know a token before it is used. The exchange keeps the invitation of each node that it adds, so a token
-adds only one node. A token is a secret, and is sent whole, so it may go only over TLS or loopback. The certificate is
-not sent: with it, the new machine can check the first node that it connects to. Without TLS, a token has none.
+adds only one node, and is void when that node is removed. A token is a secret, and is sent whole, so it may go only
+over TLS or loopback. The certificate is not sent: with it, the new machine can check the first node that it connects
+to. Without TLS, a token has none.
 """
 
 from __future__ import annotations

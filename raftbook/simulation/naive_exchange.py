@@ -337,6 +337,8 @@ class NaiveExchange(NaiveRecords):
     def _raise_level(self, command: commands.RaiseLevel) -> None:
         if self.feature_level == 1 < command.level:
             self.closed.sort(key=lambda order: order.order_id)
+        if self.feature_level == 3 < command.level:
+            self.money.leave_level_3()
         self.feature_level = max(self.feature_level, command.level)
         self.tell(LevelEvent, EventKind.LEVEL_RAISED, self.feature_level)
 

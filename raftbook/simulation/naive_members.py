@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from raftbook.simulation.naive_records import NaiveRecords, refuse_unless
 from raftbook.vocabulary.commands import AddNode, CreateKey, PromoteNode, RemoveNode, RevokeKey
 from raftbook.vocabulary.events import KeyEvent, NodeEvent
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.types import EventKind, Reason, Role
+
+NS_PER_DAY: Final = 24 * 60 * 60 * 10**9
 
 
 class NaiveKeys:
@@ -49,6 +53,7 @@ class NaiveNodes:
     def __init__(self, records: NaiveRecords) -> None:
         self._records = records
         self.nodes: list[NodeRecord] = []
+        self.old_invitations: list[tuple[str, int]] = []
 
     def add(self, command: AddNode) -> None:
         others = [node for node in self.nodes if node.node_id != command.node_id]
@@ -62,11 +67,15 @@ class NaiveNodes:
             node = node._replace(added_at=before.added_at, is_voter=is_voter, invitation=before.invitation)
         if command.invitation is not None:
             invited = {other.invitation for other in others}
+            if self._records.feature_level >= 4:
+                invited |= {old.invitation for old in self.nodes if old.removed_at is not None}
+                invited |= {invitation for invitation, _ in self.old_invitations}
             is_new = node.invitation == command.invitation and command.invitation not in invited
             refuse_unless(is_new, Reason.NODE_EXISTS)
         if node.is_voter:
             self._refuse_tenth_voter(command.node_id)
         if before is not None:
+            self._keep_invitation(before)
             self.nodes[self.nodes.index(before)] = node
         else:
             if len(self.nodes) == 100:
@@ -74,9 +83,18 @@ class NaiveNodes:
                     (old.removed_at, place) for place, old in enumerate(self.nodes) if old.removed_at is not None
                 ]
                 refuse_unless(len(removed) > 0, Reason.TOO_MANY_NODES)
+                self._keep_invitation(self.nodes[min(removed)[1]])
                 del self.nodes[min(removed)[1]]
             self.nodes.append(node)
         self._records.tell(NodeEvent, EventKind.NODE_ADDED, node)
+
+    def _keep_invitation(self, replaced: NodeRecord) -> None:
+        if self._records.feature_level < 4 or replaced.removed_at is None or replaced.invitation is None:
+            return
+        if len(self.old_invitations) == self._records.closed_orders_kept:
+            refuse_unless(self._records.time - self.old_invitations[0][1] > NS_PER_DAY, Reason.TOO_MANY_NODES)
+            del self.old_invitations[0]
+        self.old_invitations.append((replaced.invitation, self._records.time))
 
     def promote(self, command: PromoteNode) -> None:
         place = self._place(command)

@@ -25,6 +25,8 @@ WHOLE_FEE: Final = 1_000_000
 """A fee of a hundred percent."""
 
 _TYPES: Final = {Deposit: TransferType.DEPOSIT, Withdraw: TransferType.WITHDRAW, Transfer: TransferType.TRANSFER}
+_Answered = tuple[Deposit | Withdraw | Transfer, int, Reason | None]
+"""A command that was answered, when, and why it was refused, if it was."""
 
 
 class NaiveMoney:
@@ -37,8 +39,7 @@ class NaiveMoney:
         self._credit_limits: Counter[tuple[str, str]] = Counter()
         self._came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
         self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (maker, taker), by symbol and account.
-        self._transfers: list[tuple[Deposit | Withdraw | Transfer, int, Reason | None]] = []
-        """Each command that was answered, when, and why it was refused, if it was; the oldest first."""
+        self._transfers: list[_Answered] = []  # The oldest first.
 
     # What an account has.
 
@@ -139,10 +140,8 @@ class NaiveMoney:
 
     def is_repeated(self, command: Deposit | Withdraw | Transfer) -> bool:
         """Whether the command is the copy of one that was accepted. A copy of a refused one is refused again."""
-        account = [known for known in self._transfers if known[0].account == command.account]
-        for place, (known, time, reason) in enumerate(account):
-            is_kept = place >= len(account) - self._records.closed_orders_kept
-            if known.reference == command.reference and (is_kept or self._records.time <= time + NS_PER_30_DAYS):
+        for known, _, reason in self._known_transfers(command.account):
+            if known.reference == command.reference:
                 refuse_unless(content_of(known) == content_of(command), Reason.DUPLICATE_REFERENCE)
                 if reason is not None:
                     raise RefusedError(reason, duplicate=True)
@@ -150,7 +149,28 @@ class NaiveMoney:
                 return True
         return False
 
+    def _known_transfers(self, account: str) -> list[_Answered]:
+        found = [known for known in self._transfers if known[0].account == account]
+        if self._records.feature_level >= 4:
+            return found
+        kept = self._records.closed_orders_kept
+        return [known for known in found[:-kept] if not self._is_old(known)] + found[-kept:]
+
+    def _is_old(self, known: _Answered) -> bool:
+        return self._records.time > known[1] + NS_PER_30_DAYS
+
+    def leave_level_3(self) -> None:
+        accounts = sorted({known[0].account for known in self._transfers})
+        self._transfers = [known for account in accounts for known in self._known_transfers(account)]
+        self._transfers.sort(key=lambda known: known[1])
+
     def transfer(self, command: Deposit | Withdraw | Transfer) -> None:
+        most = 50 * self._records.closed_orders_kept
+        if self._records.feature_level >= 4 and len(self._transfers) >= most:
+            refuse_unless(self._is_old(self._transfers[0]), Reason.TOO_MANY_TRANSFERS)
+            del self._transfers[0]
+            if len(self._transfers) >= most and self._is_old(self._transfers[0]):
+                del self._transfers[0]
         reason = None
         try:
             self._move(command)

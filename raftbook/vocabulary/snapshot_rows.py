@@ -267,11 +267,12 @@ class AnsweredTransfer(NamedTuple):
 
 
 class MoneyRow(_Row):
-    """What accounts have and may do. A snapshot has it only if one of the lists is not empty.
+    """What accounts have and may do. A snapshot has it only if one of the lists is not empty, or a field follows.
 
     `assets` are in the order in which they were added. `balances` has a BalanceRow for what is not zero, sorted by
     account and asset. `own_fees` are sorted by symbol and account. `accounts` lists those that are blocked or have a
-    `cancel_at`, by account. `transfers` has each AnsweredTransfer, sorted by account, then the oldest first.
+    `cancel_at`, by account. `transfers` has each AnsweredTransfer, sorted by account, then the oldest first. From
+    feature level 4 on, they are in the order in which they are forgotten.
     """
 
     assets: list[AssetRow]
@@ -286,7 +287,8 @@ class ExchangeRow(_Row):
 
     `closed_orders` has [account, orders in the order in which they closed], sorted by account. `refused_orders` are
     sorted by account, then the oldest first. `api_keys` is the highest number of keys, and the keys by creation.
-    `nodes` are in the order in which their ids were first added.
+    `nodes` are in the order in which their ids were first added. `old_invitations` has those whose nodes are no longer
+    known, each with the log time since when, the oldest first. It is left out if there are none.
     """
 
     version: int
@@ -302,6 +304,7 @@ class ExchangeRow(_Row):
     api_keys: tuple[Positive, list[KeyRow]] | UnsetType = UNSET
     nodes: list[NodeRow] | UnsetType = UNSET
     money: MoneyRow | UnsetType = UNSET
+    old_invitations: list[tuple[Annotated[str, _matching(INVITATION_PATTERN)], Natural]] | UnsetType = UNSET
 
 
 class TradesRow(_Row):

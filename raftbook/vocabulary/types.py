@@ -89,6 +89,9 @@ DEFAULT_FEE_ACCOUNT: Final = "fees"
 TRANSFERS_KEPT_NS: Final = 30 * 24 * 60 * 60 * 1_000_000_000
 """The exchange knows each transfer for at least this long, so that it recognizes a repeated one."""
 
+INVITATIONS_KEPT_NS: Final = 24 * 60 * 60 * 1_000_000_000
+"""From feature level 4 on, the exchange knows a used invitation for at least this long. A token is valid for less."""
+
 MOST_CANCEL_AFTER_S: Final = 86_400
 """The longest `timeout_s` of a `cancel_after`: one day."""
 
@@ -297,6 +300,7 @@ class Reason(StrEnum):
     ASSET_EXISTS = "asset_exists"
     UNKNOWN_ASSET = "unknown_asset"
     DUPLICATE_REFERENCE = "duplicate_reference"
+    TOO_MANY_TRANSFERS = "too_many_transfers"
     CREDIT_IN_USE = "credit_in_use"
     ACCOUNT_BLOCKED = "account_blocked"
     """Also cancels the orders of an account that is blocked."""

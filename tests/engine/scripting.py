@@ -30,6 +30,7 @@
     promote n4
     remove n4
     fill_nodes                                          adds nodes until there are as many as there may be; no answer
+    fill_transfers 47                                   so many deposits of 1 USD, to as many accounts; no answer
     tick
     malformed no such bytes
     pass                                                an entry without commands
@@ -104,6 +105,10 @@ class Session:
             case ["fill_nodes"]:
                 lacking = range(MOST_NODES - len(self.exchange.nodes))
                 self.apply([parse_command(f"node filler-{number}") for number in lacking])
+                return []
+            case ["fill_transfers", count]:
+                accounts = range(self.submitted, self.submitted + int(count))
+                self.apply([parse_command(f"filler-{number} deposits 1 USD ref=f") for number in accounts])
                 return []
             case ["at", time]:
                 self.time = parse_time(time)

@@ -75,6 +75,7 @@ class SideBySide:
         _assert_equal("API keys", [*exchange.api_keys.records.values()], naive.keys.keys)
         _assert_equal("feature level", exchange.feature_level, naive.feature_level)
         _assert_equal("nodes", [*exchange.nodes.values()], naive.nodes.nodes)
+        _assert_equal("old invitations", [*exchange.old_invitations.items()], naive.nodes.old_invitations)
         _assert_equal("assets", [tuple(asset) for asset in exchange.assets.values()], [*naive.money.assets.items()])
         _assert_equal("balances", exchange.balances(), naive.money.told_balances())
         _assert_equal("accounts", exchange.accounts, naive.accounts)

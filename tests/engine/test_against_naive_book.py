@@ -16,9 +16,12 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from raftbook.engine import (
+    AddAsset,
     AddInstrument,
+    AddNode,
     CancelAll,
     CancelOrder,
+    Deposit,
     Entry,
     EventKind,
     Exchange,
@@ -26,7 +29,9 @@ from raftbook.engine import (
     NewOrder,
     Number,
     OrderType,
+    RaiseLevel,
     Reason,
+    RemoveNode,
     ReplaceOrder,
     Run,
     SelfTradePrevention,
@@ -36,6 +41,7 @@ from raftbook.engine import (
     TimeInForce,
     TradingStatus,
     Uncross,
+    Withdraw,
 )
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
@@ -157,7 +163,13 @@ limits = st.fixed_dictionaries(
 )
 statuses = st.sampled_from(TradingStatus)
 bad_instruments = st.builds(
+    AddAsset,
     AddInstrument,
+    AddNode,
+    Deposit,
+    RaiseLevel,
+    RemoveNode,
+    Withdraw,
     st.sampled_from(("ACME", "NEW")),
     st.sampled_from((0, 2, 18, 19, -1)),
     st.sampled_from((0, 18, 19)),
@@ -287,9 +299,33 @@ LIVES = in_full_if_compiled(50, 30)
 CHUNK = 10
 
 
+def crowded_life(seed: int) -> Counter[str]:
+    """More references and invitations than there is room for, with level 4 from some moment on."""
+    numbers, both, now = random.Random(seed), SideBySide(closed_orders_kept=1), 0
+    both.apply(now, (RaiseLevel(3), AddAsset("USD", 0), AddNode("n0", "n0:1", "n0:2", is_voter=True)))
+    raised_at = numbers.randrange(150)
+    for step in range(300):
+        now += numbers.choice((0, 0, 1, DAY_NS)) if numbers.random() < 0.99 else 30 * DAY_NS
+        kind, node_id = numbers.choice((Deposit, Deposit, Withdraw)), f"n{numbers.randint(1, 2)}"
+        moved = kind(numbers.choice("abc"), "USD", Number(numbers.choice((1, 1, 2)), 0), f"r{numbers.randrange(40)}")
+        added = AddNode(node_id, f"{node_id}:1", f"{node_id}:2", invitation=f"{numbers.randrange(5):016x}")
+        of_node = numbers.choice((added, added._replace(invitation=None), RemoveNode(node_id)))
+        both.apply(now, (moved, RaiseLevel(4) if step == raised_at else of_node))
+        if step % 10 == 0:
+            both.exchange.check()
+            both.assert_equal_state()
+            both.restore()
+    return both.reached
+
+
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_both_forget_the_same_references_and_invitations(seed):
+    assert crowded_life(seed)["node_rejected: node_exists"]
+
+
 def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     """Or the comparison would say less than it seems to."""
-    reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), Counter())
+    reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []

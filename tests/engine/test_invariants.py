@@ -22,7 +22,7 @@ from raftbook.engine import (
     invariants,
 )
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.records import AccountRecord
+from raftbook.vocabulary.records import AccountRecord, NodeRecord
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.exchanges import backed_exchange, change_closed_order, rich_exchange, trading_exchange
 
@@ -303,12 +303,34 @@ class TestCheck:
             ),
             ("bid.fees = None", "it has fees, and holds something, if its instrument has assets"),
             ("bid.held += 1", "it holds what it needs"),
+            ("exchange.request.feature_level = 4", "transfers share a queue from feature level 4 on"),
+            ("exchange.feature_level = 4; exchange.funds.queue.pop()", "every known transfer is in the queue once"),
+            ("exchange.feature_level = 4; exchange.funds.transfers['x'] = {}", "only while it has references"),
+            (
+                "exchange.feature_level = 4; queue = exchange.funds.queue; queue[0] = queue[0]._replace(account='x')",
+                "a transfer is found under its account and reference",
+            ),
+            (
+                "exchange.feature_level = 4; f = exchange.funds; f.remember(f.queue[0]._replace(account='x', time=-1))",
+                "transfers are in the order of log time",
+            ),
+            (
+                "exchange.feature_level = 4; exchange.old_invitations['a'] = 0; exchange.nodes['n'] = invited",
+                "no known node has an old invitation",
+            ),
+            ("exchange.old_invitations['a'] = 0", "there are old invitations from feature level 4 on"),
+            ("exchange.feature_level = 4; exchange.old_invitations['a'] = 2**62", "in the order of log time"),
+            (
+                "exchange.feature_level = 4; exchange.old_invitations = dict.fromkeys(map(str, range(10_001)), 0)",
+                "a bounded number of old invitations",
+            ),
         ],
     )
     def test_it_names_the_broken_invariant_of_money(self, broken, invariant):
         exchange = backed_exchange()
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
+        names["invited"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, invitation="a")
         exec(broken, names)
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exchange.check()

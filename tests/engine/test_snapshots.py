@@ -147,6 +147,8 @@ class TestSnapshot:
             ("del snapshot[11]", "it has nodes from feature level 2 on"),
             ("nodes.append(nodes[0])", "a node occurs twice"),
             ("nodes[0][1] = 'n1'", "nodes: Expected `str` matching regex"),
+            ("snapshot[12:] = [[[]] * 5, []]", "the list of old invitations is empty"),
+            ("snapshot[12:] = [[[]] * 5, [['a' * 16, 0]] * 2]", "or one occurs twice"),
             ("nodes[0][4] = 9", "was added, then removed, by the log"),
         ],
     )

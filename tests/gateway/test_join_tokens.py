@@ -12,7 +12,7 @@ from raftbook.errors import ProblemError
 from raftbook.security import certificates
 from raftbook.security.join_tokens import create_token
 from raftbook.security.signing import format_key
-from raftbook.vocabulary.commands import RaiseLevel, RevokeKey
+from raftbook.vocabulary.commands import AddNode, RaiseLevel, RemoveNode, RevokeKey
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of
 from tests.support.keyed_venue import ADMIN, ALICE
@@ -60,6 +60,26 @@ async def test_a_token_adds_one_node_and_gets_its_certificate(joining):
     request = {"request": certificates.new_request(certificates.new_key()).decode()}
     # This node lacks the CA's key, but would sign.
     assert await code_of(client.get("/v1/cluster/nodes/n4/certificate", request)) == "no_ca_key"
+
+
+@pytest.mark.parametrize(("level", "is_replaced"), [(2, False), (4, False), (4, True)])
+async def test_a_token_is_void_when_its_node_is_removed(joining, venue, level, is_replaced):
+    await venue.submit(RaiseLevel(level))
+    client = joining(token())
+    assert (await client.submit({**NODE, "invitation": INVITATION}))["status"] == "accepted"
+    await venue.submit(RemoveNode("n4"))
+    if is_replaced:
+        await venue.submit(AddNode("n4", "127.0.0.1:7105", "127.0.0.1:8105"))
+    request = {"request": certificates.new_request(certificates.new_key()).decode()}
+    for attempt in (
+        client.cluster,
+        lambda: client.get("/v1/cluster/invitation"),
+        lambda: client.get("/v1/cluster/nodes/n4/certificate", request),
+        lambda: client.submit({**NODE, "invitation": INVITATION}),
+        lambda: client.submit({**NODE, "node_id": "n5", "invitation": INVITATION}),
+    ):
+        with pytest.raises(ProblemError, match="has added a node that was removed"):
+            await attempt()
 
 
 @pytest.mark.parametrize(
