@@ -4,10 +4,15 @@ A node hands the events of its log to a process of its own (process.py), which k
 answers questions. The database is derived from the log. It always has what happened up to one log index, so nodes that
 have come to the same index give the same answers.
 
-    items.py      what is kept of an entry
-    selection.py  finds these items among events
-    store.py      the database
-    questions.py  what can be asked, and how it is found
-    messages.py   what a node and its process say to each other
-    process.py    the process
+    items.py         what is kept of an entry
+    selection.py     finds these items among events
+    extent.py        which log indexes a history covers
+    store.py         the database
+    questions.py     what can be asked, and how it is found
+    confirmation.py  how much of a file belongs to this node's log
+    mending.py       fills a gap, in a copy of the file
+    limits.py        keeps the files within their limits
+    spool.py         messages that wait on the disk
+    messages.py      what a node and its process say to each other
+    process.py       the process
 """

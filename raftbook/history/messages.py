@@ -6,12 +6,13 @@ A frame is the length of a message, in four bytes, and the message as MessagePac
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec import Raw, Struct
 
 from raftbook.history.questions import Items, Question
+from raftbook.history.selection import items_of
 
 _LENGTH_BYTES: Final = 4
 
@@ -46,6 +47,9 @@ class Told(Struct, frozen=True, array_like=True, tag=1):
     filled_count: int
     filled: bytes
 
+    def items(self) -> list[bytes]:
+        return items_of(self.events, self.event_count, self.filled, self.filled_count)
+
 
 class Ask(Struct, frozen=True, array_like=True, tag=2):
     """The answer has the same `number`. It knows all that was told before."""
@@ -55,20 +59,50 @@ class Ask(Struct, frozen=True, array_like=True, tag=2):
 
 
 class Sync(Struct, frozen=True, array_like=True, tag=3):
-    """Say `Synced` when all that was told is on the disk."""
+    """Say `Synced` when all that was told is on the disk. A snapshot is to be used at `index`.
+
+    `digest` is the digest chain there; empty if that is not known.
+    """
+
+    index: int
+    digest: bytes
 
 
 class Supply(Struct, frozen=True, array_like=True, tag=4):
-    """What there is of what is `Missing`."""
+    """What there is of what is `missing`."""
 
+    missing: Missing
     items: Items
 
 
-class Forget(Struct, frozen=True, array_like=True, tag=5):
-    """The history is that of another log: begin anew."""
+class Confirmed(Struct, frozen=True, array_like=True, tag=5):
+    """The file that was `Found` is the history of this node's log."""
+
+    found: Found
 
 
-FromNode = Told | Ask | Sync | Supply | Forget
+class Witness(NamedTuple):
+    """The history of this node's log has an item of this `time` that contains the bytes `part`."""
+
+    time: int
+    part: bytes
+
+
+class Evidence(Struct, frozen=True, array_like=True, tag=6):
+    """What the node knows of its log, as it has not confirmed the file that was `Found`.
+
+    `beginnings` are the log index and the digest of each state that it has started from or got as a snapshot. It tells
+    all that follows the last one. `witnesses` are from its state, the newest first. If it `is_final`, no `Confirmed`
+    will follow. Otherwise the node has not applied its log as far as the file goes.
+    """
+
+    found: Found
+    beginnings: list[tuple[int, bytes]]
+    witnesses: list[Witness]
+    is_final: bool
+
+
+FromNode = Told | Ask | Sync | Supply | Confirmed | Evidence
 
 # --- From the process -------------------------------------------------------------------------------------------------
 
@@ -91,18 +125,33 @@ class Synced(Struct, frozen=True, array_like=True, tag=2):
 
 
 class Found(Struct, frozen=True, array_like=True, tag=6):
-    """The file that was opened ends at `index`. The digest chain was `digest` there; empty if that is not known."""
+    """The file that was opened ends at `index`. The digest chain was `digest` there; empty if that is not known.
+
+    `time` is that of its newest item. The process answers nothing until it knows how much of the file is right.
+    """
 
     index: int
     digest: bytes
+    time: int
 
 
 class Missing(Struct, frozen=True, array_like=True, tag=3):
-    """The history cannot go on without what came after `after` and up to `up_to`. It has the first `offset` items."""
+    """The history wants what came after `after` and up to `up_to`. It has the first `offset` items.
+
+    If this `is_urgent`, it answers nothing until it gets a `Supply`. Otherwise it has gone on without it.
+    """
 
     after: int
     up_to: int
     offset: int
+    is_urgent: bool = True
+
+
+class Notice(Struct, frozen=True, array_like=True, tag=7):
+    """Something has happened that the node's log should tell."""
+
+    event: str
+    details: dict[str, int | str]
 
 
 class Trouble(Struct, frozen=True, array_like=True, tag=4):
@@ -111,7 +160,7 @@ class Trouble(Struct, frozen=True, array_like=True, tag=4):
     reason: str
 
 
-FromHistory = Answered | Kept | Synced | Found | Missing | Trouble
+FromHistory = Answered | Kept | Synced | Found | Missing | Notice | Trouble
 
 # --- Frames -----------------------------------------------------------------------------------------------------------
 

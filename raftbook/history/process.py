@@ -6,8 +6,10 @@ too old. It ends when the node does.
 | what happens | what it does |
 |---|---|
 | the disk is full, or another program has locked the file | it tells the node, and tries again every second |
-| the file is damaged or deleted, or belongs to another log | it begins a new one |
+| the file is damaged or deleted | it begins a new one |
+| it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
 | a part of the log is missing | it asks other nodes, and keeps what follows on disk if there is room |
+| no other node has that part | it goes on with a gap, and asks again until the gap is filled (mending.py) |
 """
 
 from __future__ import annotations
@@ -15,13 +17,12 @@ from __future__ import annotations
 import fcntl
 import os
 import select
-import shutil
 import signal
 import socket
 import sqlite3
 import sys
-import tempfile
 import time
+import zlib
 from collections import deque
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -29,18 +30,24 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftbook.errors import SequenceGapError
+from raftbook.history.confirmation import Doubt
+from raftbook.history.extent import Span
 from raftbook.history.items import place_of
+from raftbook.history.limits import Limits
+from raftbook.history.mending import Mending
 from raftbook.history.messages import (
     Answered,
     Ask,
-    Forget,
+    Confirmed,
     Found,
     Frames,
     FromHistory,
     Kept,
     Missing,
+    Notice,
     Settings,
     Supply,
+    Sync,
     Synced,
     Told,
     Trouble,
@@ -49,88 +56,65 @@ from raftbook.history.messages import (
     frame,
 )
 from raftbook.history.questions import Items, Steps, answer
-from raftbook.history.selection import items_of
+from raftbook.history.spool import Spool
 from raftbook.history.store import DamagedFileError, Store, decompress, refusing_damage
-from raftbook.vocabulary.types import DAY_NS
 
 FILE_NAME: Final = "history.sqlite"
+_COPY_NAME: Final = "copy.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20
 _WAIT_S: Final = 1.0
 """Until the next attempt to use a file that could not be used, and between two looks at whether it is there."""
-_SEARCH_S: Final = 0.02
+_TURN_S: Final = 0.02
 """For all searches together, until the next look at what has come."""
 _GIVE_UP_S: Final = 60.0
 """Nobody waits so long for an answer."""
+_AWAIT_LOG_S: Final = 1.0
+"""So long a question waits for the log to reach the end of the file. Then the file is cut back to the log."""
+_ASK_AGAIN_S: Final = 2.0
+"""Between two questions to other nodes about gaps."""
+_MEND_AGAIN_S: Final = 60.0
+"""After a copy that has failed, or filled nothing."""
 _MOST_SEARCHES: Final = 64
 """At a time, since each takes up to 2 MB for its connection. Further questions wait."""
-_SPARE_PAGES: Final = 256
-"""So much of the file is free for what comes, if the disk has no room."""
 _NICENESS: Final = 10
 """Where processors are scarce, the node has them first."""
 
 
+class _Asked(NamedTuple):
+    ask: Ask
+    at: float
+
+
 class _Search(NamedTuple):
-    number: int
+    asked: _Asked
     steps: Steps[object]
     connection: sqlite3.Connection
-    ends_at: float
-
-
-class _Spool:
-    """Messages that wait on the disk. The file has no name, so it goes with the process."""
-
-    def __init__(self, folder: str) -> None:
-        self._file = tempfile.TemporaryFile(buffering=0, dir=folder)  # noqa: SIM115 (it is open as long as the process runs)
-        self._sizes: deque[int] = deque()
-        self._begins_at = self._ends_at = 0
-
-    def __len__(self) -> int:
-        return len(self._sizes)
-
-    def put(self, body: bytes) -> None:
-        """OSError if the disk is full. The next message then replaces what was written of this one."""
-        self._file.seek(self._ends_at)
-        rest = memoryview(body)
-        while rest:
-            rest = rest[self._file.write(rest) :]
-        self._ends_at += len(body)
-        self._sizes.append(len(body))
-
-    def first(self) -> bytes:
-        self._file.seek(self._begins_at)
-        return self._file.read(self._sizes[0])
-
-    def remove_first(self) -> None:
-        self._begins_at += self._sizes.popleft()
-        if not self._sizes:
-            self.clear()
-
-    def clear(self) -> None:
-        self._sizes.clear()
-        self._begins_at = self._ends_at = 0
-        self._file.truncate(0)
-
-    def close(self) -> None:
-        self._file.close()
 
 
 class HistoryProcess:
     def __init__(self, connection: socket.socket, settings: Settings, node_process_id: int) -> None:
         self._connection = connection
         self._settings = settings
+        self._limits = Limits(settings)
         self._path = Path(settings.folder) / FILE_NAME
+        self._copy_path = self._path.with_name(_COPY_NAME)
         self._node_process_id = node_process_id
         self._frames = Frames()
         self._received: deque[bytes] = deque()
         """Messages that were read, and not carried out yet."""
-        self._asked: deque[tuple[Ask, float]] = deque()
-        """Questions, and until when somebody waits for the answer."""
+        self._asked: deque[_Asked] = deque()
         self._searches: deque[_Search] = deque()
         self._told_index = 0
+        self._doubt: Doubt | None = None
         self._missing: Missing | None = None
-        self._later = _Spool(settings.folder)
-        """What was told after a missing part."""
+        """What other nodes are asked for."""
+        self._later = Spool(settings.folder)
+        """What was told while the history could not go on."""
+        self._mending: Mending | None = None
+        self._mends_at = 0.0
+        self._gaps_asked = 0
         self._trouble = ""
+        self._is_busy = True
         self._looked_at = 0.0
         self._store: Store | None = None
         self._file_id = 0
@@ -138,9 +122,10 @@ class HistoryProcess:
     def run(self) -> None:
         """Returns when the node has ended."""
         while self._receive():
+            self._is_busy = True
             try:
                 with refusing_damage():
-                    self._work()
+                    self._is_busy = self._work()
             except sqlite3.OperationalError as error:
                 self._tell_trouble(f"{error}: {self._path}")
             except OSError as error:
@@ -149,14 +134,15 @@ class HistoryProcess:
                 self._remove()
             else:
                 self._tell_trouble("")
-        if self._store is not None:
-            self._store.close()
+        self._close()
         self._later.close()
 
     def _send(self, message: FromHistory) -> None:
         self._connection.sendall(frame(message))
 
     def _tell_trouble(self, reason: str) -> None:
+        if reason and self._mending is not None:
+            self._stop_mending(_MEND_AGAIN_S)  # The copy may be what has filled the disk.
         if reason != self._trouble:
             self._trouble = reason
             self._send(Trouble(reason))
@@ -175,35 +161,55 @@ class HistoryProcess:
         return bool(data or self._received)
 
     @property
-    def _is_busy(self) -> bool:
-        if self._store is None or self._received or self._searches or not self._store.is_packed:
-            return True
-        return self._missing is None and bool(self._later or self._asked)
+    def _is_held_up(self) -> bool:
+        """Whether the history can neither go on nor answer."""
+        return self._doubt is not None or (self._missing is not None and self._missing.is_urgent)
 
-    # The file.
+    def _work(self) -> bool:
+        """Do the next thing. Returns whether there may be more to do.
 
-    def _work(self) -> None:
-        """Do the next thing. Whatever raises sqlite3.Error has done nothing, and is done again."""
+        Whatever raises sqlite3.Error has done nothing, and is done again.
+        """
         store = self._opened()
+        if _size_of(f"{self._path}-wal") > self._limits.write_ahead_bytes:
+            # SQLite keeps all that is written while a search runs. So nothing more is written until they have ended.
+            if self._searches:
+                self._search()
+                return True
+            store.checkpoint()
         if self._received:
             self._carry_out(store, self._received[0])
             self._received.popleft()
-        elif self._later and self._missing is None:
-            told = decode_from_node(self._later.first())
-            assert isinstance(told, Told)
-            if told.after > store.index:
-                self._miss(store, told.after)
-            else:
-                self._take(store, told)
-                self._later.remove_first()
-        elif not store.is_packed:
-            self._make_room(store)
+            return True
+        if self._doubt is not None:
+            return self._missing is None and self._settle(store, self._doubt)
+        is_trimming = self._trim(store)
+        if not store.is_packed and not is_trimming:
             store.pack()
+        elif self._later and not self._is_held_up:
+            self._take_later(store)
+        elif self._is_held_up:
+            self._search()
+            return is_trimming or bool(self._searches)
         else:
-            while self._asked and self._missing is None and len(self._searches) < _MOST_SEARCHES:
-                self._begin_search(store, *self._asked[0])
+            while self._asked and len(self._searches) < _MOST_SEARCHES:
+                self._begin_search(store, self._asked[0])
                 self._asked.popleft()
             self._search()
+            return is_trimming or self._mend(store) or bool(self._searches or self._asked)
+        return True
+
+    def _trim(self, store: Store) -> bool:
+        """Work towards the limits for a while. Returns whether there is more to do."""
+        until = time.monotonic() + _TURN_S
+        while self._limits.enforce(store):
+            if time.monotonic() > until:
+                return True
+        if _size_of(self._path) > self._limits.database_bytes >= store.file_bytes():
+            store.checkpoint()
+        return False
+
+    # The file.
 
     def _opened(self) -> Store:
         now = time.monotonic()
@@ -211,115 +217,273 @@ class HistoryProcess:
             self._looked_at = now
             if not self._path.exists() or self._path.stat().st_ino != self._file_id:
                 self._remove()
-        if self._store is None:
-            self._store = Store(self._path, is_durable=self._settings.is_durable)
+        if self._store is not None:
+            return self._store
+        _delete(self._copy_path)
+        store = self._open(self._path)
+        try:
+            last = store.last_place()
             self._file_id = self._path.stat().st_ino
-            self._send(Found(self._store.index, self._store.digest))
-            if self._store.index < self._told_index:
-                self._miss(self._store, self._told_index)
-        return self._store
+        except BaseException:
+            store.close()
+            raise
+        self._store = store
+        if store.index:
+            self._doubt = Doubt(Found(store.index, store.digest, 0 if last is None else last.timestamp))
+            self._send(self._doubt.found)
+        else:
+            self._go_on(store)
+        return store
+
+    def _open(self, path: Path) -> Store:
+        return Store(path, is_durable=self._settings.is_durable, checkpoint_bytes=self._limits.checkpoint_bytes)
+
+    def _close(self) -> None:
+        """Searches under way begin again in the next file."""
+        for search in self._searches:
+            search.connection.close()
+            self._asked.append(search.asked)
+        self._searches.clear()
+        self._stop_mending(0.0)
+        if self._store is not None:
+            self._store.close()
+        self._store = self._missing = self._doubt = None
 
     def _remove(self) -> None:
         """Begin anew: other nodes have what was in it."""
-        for search in self._searches:
-            search.connection.close()
-        self._searches.clear()
-        if self._store is not None:
-            self._store.close()
-        self._store = self._missing = None
-        for name in (FILE_NAME, f"{FILE_NAME}-wal", f"{FILE_NAME}-shm"):
-            self._path.with_name(name).unlink(missing_ok=True)
+        self._close()
+        _delete(self._path)
 
-    def _make_room(self, store: Store) -> None:
-        settings = self._settings
-        keep_ns = settings.keep_days * DAY_NS
-        while store.size_bytes() > settings.most_bytes or (keep_ns and store.spans_ns() > keep_ns):
-            if not store.remove_oldest():
-                break
-        if self._lacks_room:
-            while store.spare_pages() < _SPARE_PAGES and store.remove_oldest():
-                pass
+    def _settle(self, store: Store, doubt: Doubt) -> bool:
+        """Drop what the log does not confirm, if it is time for that. Returns whether it was."""
+        now = time.monotonic()
+        while self._asked and now > self._asked[0].at + _GIVE_UP_S:
+            self._asked.popleft()
+        verdict = doubt.verdict(store, is_awaited=bool(self._asked) and now >= self._asked[0].at + _AWAIT_LOG_S)
+        if verdict is None:
+            return False
+        last = store.last_place()
+        if isinstance(verdict, Missing):
+            self._ask_for(verdict)
+        elif verdict == 0 and last is not None:
+            # It may be the only copy of another log's history.
+            aside = self._path.with_name(f"unconfirmed-{time.time_ns()}.sqlite")
+            store.checkpoint()
+            self._close()
+            self._path.rename(aside)
+            _delete(self._path)
+            event = "nothing confirms that the history belongs to this log; it is set aside, and built anew"
+            self._send(Notice(event, {"file": str(aside), "fix": "delete this file if you do not need it"}))
+        else:
+            store.cut(verdict)
+            if last is not None and last.log_index > verdict:
+                details: dict[str, int | str] = {"index": verdict, "was_at": doubt.found.index}
+                self._send(Notice("the history is cut back to what the log confirms", details))
+            self._go_on(store)
+        return True
 
-    @property
-    def _lacks_room(self) -> bool:
-        return shutil.disk_usage(self._settings.folder).free < self._settings.room_bytes
+    def _go_on(self, store: Store) -> None:
+        """The file is right. If it lacks something that the node will not tell again, other nodes are asked."""
+        self._doubt = self._missing = None
+        if store.index < self._told_index and not self._later:
+            self._miss(store, self._told_index)
 
     # What the node says.
 
     def _carry_out(self, store: Store, body: bytes) -> None:
         message = decode_from_node(body)
+        doubt = self._doubt
         if isinstance(message, Told):
-            if self._missing is not None and self._lacks_room:
-                # Other nodes have this as well.
-                self._later.clear()
-                self._missing = msgspec.structs.replace(self._missing, up_to=message.index)
-            elif self._missing is not None or self._later or message.after > store.index:
-                self._later.put(body)
-            else:
-                self._take(store, message)
-            self._told_index = message.index
-            self._send(Kept(message.index))
+            self._hear(store, message, body)
         elif isinstance(message, Ask):
-            self._asked.append((message, time.monotonic() + _GIVE_UP_S))
+            self._asked.append(_Asked(message, time.monotonic()))
         elif isinstance(message, Supply):
-            self._take_supply(store, message.items)
-        elif isinstance(message, Forget):
-            self._remove()
-        else:
+            if message.missing == self._missing:
+                self._take_supply(store, message.missing, message.items)
+        elif isinstance(message, Sync):
+            if doubt is None and message.digest and message.index <= store.index:
+                store.mark(message.index, message.digest)
             store.sync()
-            self._send(Synced(store.index))
+            self._send(Synced(min(message.index, store.index) if doubt is None else 0))
+        elif doubt is not None and message.found == doubt.found:
+            if isinstance(message, Confirmed):
+                self._go_on(store)
+            else:
+                doubt.weigh(store, message)
+
+    def _hear(self, store: Store, told: Told, body: bytes) -> None:
+        if self._doubt is not None:
+            self._doubt.told(store, told)
+        if self._is_held_up and self._doubt is None and not self._limits.has_room():
+            self._later.clear()  # Other nodes have this as well.
+        elif self._is_held_up or self._later or told.after > store.index:
+            self._later.put(body)
+        else:
+            self._take(store, told)
+        self._told_index = told.index
+        self._send(Kept(told.index))
+
+    def _take_later(self, store: Store) -> None:
+        told = decode_from_node(self._later.first())
+        assert isinstance(told, Told)
+        if told.after > store.index:
+            self._miss(store, told.after)
+        else:
+            self._take(store, told)
+            self._later.remove_first()
 
     def _take(self, store: Store, told: Told) -> None:
         if told.index > store.index:
-            items = items_of(told.events, told.event_count, told.filled, told.filled_count)
+            items = told.items()
             if told.after < store.index:
                 # The node has started again, and repeats some entries.
                 items = [item for item in items if place_of(item).log_index > store.index]
             store.add(told.index, items, told.digest)
+        elif told.after == told.index and told.digest:
+            store.mark(told.index, told.digest)
+
+    # What other nodes have.
+
+    def _ask_for(self, missing: Missing) -> None:
+        self._missing = missing
+        self._send(missing)
 
     def _miss(self, store: Store, up_to: int) -> None:
         """Wait for what other nodes have up to there."""
-        self._missing = Missing(store.index, up_to, len(store.begun))
-        self._send(self._missing)
+        self._ask_for(Missing(store.index, up_to, len(store.begun)))
 
-    def _take_supply(self, store: Store, items: Items) -> None:
-        if self._missing is None:
-            return
-        up_to = self._missing.up_to
-        if items.complete_from > store.index + 1:
-            # The other node may have lost even more than is missing here.
-            store.skip(min(items.complete_from - 1, items.through))
+    def _take_supply(self, store: Store, missing: Missing, items: Items) -> None:
         try:
-            store.add_page(items.through, decompress(items.items, items.item_count))
-        except SequenceGapError:
-            store.skip(up_to)
-        self._missing = None
-        if store.index < up_to:
-            self._miss(store, up_to)
+            found = decompress(items.items, items.item_count)
+        except (zlib.error, ValueError, IndexError):  # The page is damaged, and not this file.
+            found, items = [], Items(missing.up_to + 1, missing.up_to, 0, b"")
+        is_next = items.complete_from <= missing.after + 1
+        if self._doubt is not None:
+            self._doubt.supplied(store, found if is_next else [])
+            self._missing = None
+        elif missing.is_urgent:
+            try:
+                if is_next:
+                    store.add_page(items.through, found)
+                else:
+                    store.skip(min(items.complete_from - 1, missing.up_to), found)
+            except SequenceGapError:
+                store.skip(missing.up_to)
+            if store.index < missing.up_to:
+                self._miss(store, missing.up_to)
+            else:
+                self._go_on(store)
+        else:
+            self._missing = None
+            if self._mending is not None:
+                self._mending.supplied((items.through, found) if is_next else None)
+            elif is_next:
+                self._begin_mending(store, Span(missing.after, missing.up_to))
+            elif items.complete_from <= missing.up_to:
+                self._ask_for(Missing(items.complete_from - 1, missing.up_to, 0, is_urgent=False))
+
+    # Gaps.
+
+    def _mend(self, store: Store) -> bool:
+        """Ask for one gap after the other, and fill one that another node has. Returns whether there is more to do."""
+        mending, gaps = self._mending, store.extent.gaps
+        if self._missing is not None:
+            return False
+        if mending is None:
+            if time.monotonic() < self._mends_at:
+                return False
+            self._mends_at = time.monotonic() + _ASK_AGAIN_S
+            if self._limits.needs_copy(store):
+                self._begin_mending(store, Span(0, 0))
+            if gaps and self._mending is None:
+                self._gaps_asked += 1
+                self._ask_for(Missing(*gaps[-self._gaps_asked % len(gaps)], 0, is_urgent=False))
+        elif mending.is_overtaken:
+            self._stop_mending(_ASK_AGAIN_S)
+        elif not self._limits.has_room():
+            self._stop_mending(_MEND_AGAIN_S)
+        elif self._limits.is_full(mending.copy) and mending.copy.remove_oldest():
+            pass
+        elif mending.step():
+            self._replace_file(mending)
+        elif mending.missing is not None:
+            self._ask_for(mending.missing)
+        return self._mending is not None
+
+    def _begin_mending(self, store: Store, gap: Span) -> None:
+        if self._limits.has_room(store.size_bytes()):
+            self._mending = Mending(store, self._open(self._copy_path), gap)
+        else:
+            self._mends_at = time.monotonic() + _MEND_AGAIN_S
+            event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
+            self._send(Notice(event, {"size_bytes": store.size_bytes(), "fix": "free some space on the disk"}))
+
+    def _stop_mending(self, pause_s: float) -> None:
+        if self._mending is not None:
+            self._mending.copy.close()
+            self._mending = None
+            _delete(self._copy_path)
+        if self._missing is not None and not self._missing.is_urgent:
+            self._missing = None
+        self._mends_at = time.monotonic() + pause_s
+
+    def _replace_file(self, mending: Mending) -> None:
+        assert self._store is not None
+        mending.copy.checkpoint()  # This syncs it.
+        self._store.checkpoint()
+        mending.copy.close()
+        self._mending = None
+        self._close()
+        _delete(self._path, endings=("-wal", "-shm"))
+        self._copy_path.replace(self._path)
+        folder = os.open(self._path.parent, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+        self._file_id = self._path.stat().st_ino
+        self._store = self._open(self._path)
+        if mending.gap.after < mending.gap.up_to:
+            self._send(Notice("a gap of the history is filled", mending.gap._asdict()))
+        else:
+            self._mends_at = time.monotonic() + _MEND_AGAIN_S
 
     # Searches.
 
-    def _begin_search(self, store: Store, ask: Ask, ends_at: float) -> None:
-        if time.monotonic() > ends_at:
+    def _begin_search(self, store: Store, asked: _Asked) -> None:
+        if time.monotonic() > asked.at + _GIVE_UP_S:
             return
         connection = store.connect()
         connection.execute("BEGIN")
-        self._searches.append(_Search(ask.number, answer(connection, ask.question), connection, ends_at))
+        self._searches.append(_Search(asked, answer(connection, asked.ask.question), connection))
 
     def _search(self) -> None:
         """Each search has its turn."""
-        until = time.monotonic() + _SEARCH_S
+        until = time.monotonic() + _TURN_S
         while self._searches and (now := time.monotonic()) < until:
             search = self._searches.popleft()  # If it fails, it is not tried again.
             try:
                 next(search.steps)
             except StopIteration as end:
-                self._send(Answered(search.number, msgspec.Raw(encode(end.value))))
+                self._send(Answered(search.asked.ask.number, msgspec.Raw(encode(end.value))))
             else:
-                if now < search.ends_at:
+                if now < search.asked.at + _GIVE_UP_S:
                     self._searches.append(search)
                     continue
             search.connection.close()
+
+
+def _size_of(path: Path | str) -> int:
+    try:
+        return Path(path).stat().st_size
+    except FileNotFoundError:
+        return 0
+
+
+def _delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
+    """A database, with the files that SQLite keeps beside it."""
+    for ending in endings:
+        path.with_name(path.name + ending).unlink(missing_ok=True)
 
 
 def end_if_orphaned(node_process_id: int) -> None:

@@ -10,6 +10,7 @@ A search yields now and then, so that others have their turn.
 from __future__ import annotations
 
 import heapq
+import zlib
 from bisect import bisect_right
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import reduce
@@ -20,8 +21,9 @@ from typing import Final, Literal, NamedTuple, TypeVar
 import msgspec
 from msgspec import Struct
 
+from raftbook.history.extent import Extent
 from raftbook.history.items import ACCEPTED, Place, decode_transfer, head_of, place_of
-from raftbook.history.store import CANDLE_COLUMNS, candle_from, compress, decompress
+from raftbook.history.store import CANDLE_COLUMNS, candle_from, compress, decompress, read_extent
 from raftbook.market_data.candles import (
     CANDLE_INTERVALS,
     HOUR_NS,
@@ -47,6 +49,8 @@ CLOSES: Final = 2
 
 PAGE_ITEMS: Final = 4096
 """How many items a node gets from another one at a time. They take about 100 kB. An entry can have a million."""
+CHECKSUM_ITEMS: Final = 4_000_000
+"""A checksum ends with the next entry when it covers so many items, so that the answer comes within seconds."""
 
 
 class Find(Struct, frozen=True, array_like=True, tag="find"):
@@ -111,7 +115,18 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
     offset: int = 0
 
 
-Question = Find | FindCandles | FindDays | FindAcceptances | FindEnds | FindItems
+class FindExtent(Struct, frozen=True, array_like=True, tag="extent"):
+    """Which log indexes the history covers."""
+
+
+class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
+    """The checksum of the items after log index `after` and up to `up_to`, or of the first part of them."""
+
+    after: int
+    up_to: int
+
+
+Question = Find | FindCandles | FindDays | FindAcceptances | FindEnds | FindItems | FindExtent | FindChecksum
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):
@@ -151,13 +166,22 @@ class Acceptances(Struct, frozen=True, array_like=True):
 class Items(Struct, frozen=True, array_like=True):
     """All items up to log index `through`, and perhaps the first ones of the next entry, compressed.
 
-    Before `complete_from`, the node that answers misses some.
+    From `complete_from` up to `through`, the node that answers misses none. If it lacks the first log index that was
+    asked for, there are no items, and `complete_from` says where its next part begins.
     """
 
     complete_from: int
     through: int
     item_count: int
     items: bytes
+
+
+class Checksum(Struct, frozen=True, array_like=True):
+    """The CRC-32 of the items up to log index `through`. It does not depend on how they are packed."""
+
+    through: int
+    item_count: int
+    value: int
 
 
 # --- Searching --------------------------------------------------------------------------------------------------------
@@ -510,36 +534,78 @@ def _find_days(connection: Connection, question: FindDays) -> Steps[Days]:
 # --- For other nodes --------------------------------------------------------------------------------------------------
 
 
-def _find_items(connection: Connection, question: FindItems) -> Steps[Items]:
-    last_index, complete_from = connection.execute("SELECT last_index, complete_from FROM state").fetchone()
+def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
+    """All items after this log index, in pieces that are not empty."""
+    for items in _pieces(connection, Find("trades", 0, cursor=(after + 1, 0))):
+        if rest := items[bisect_right(items, after, key=_index_of) :]:
+            yield rest
+
+
+def _index_of(item: bytes) -> int:
+    return place_of(item).log_index
+
+
+def page_of_items(connection: Connection, after: int, up_to: int, offset: int) -> Steps[tuple[int, list[bytes]]]:
+    """The log index through which the page goes, and its items: as FindItems and Items say, but with gaps."""
     found: list[bytes] = []
-    offset = question.offset
-    since = Find("trades", 0, cursor=(question.after + 1, 0))
-    for items in _pieces(connection, since):
-        for item in items:
-            log_index = place_of(item).log_index
-            if log_index <= question.after:
-                continue
-            if log_index > question.up_to or len(found) == PAGE_ITEMS:
-                return Items(complete_from, min(question.up_to, log_index - 1), len(found), compress(found))
-            if offset:
-                offset -= 1
-            else:
-                found.append(item)
+    for items in _pieces_after(connection, after):
+        end = bisect_right(items, up_to, key=_index_of)
+        found += items[offset:end]
+        offset = max(0, offset - end)
+        if len(found) > PAGE_ITEMS:
+            return max(after, min(up_to, _index_of(found[PAGE_ITEMS]) - 1)), found[:PAGE_ITEMS]
+        if end < len(items):
+            break
         yield
-    return Items(complete_from, min(last_index, question.up_to), len(found), compress(found))
+    return up_to, found
 
 
-def answer(connection: Connection, question: Question) -> Steps[Page | Candles | Days | Acceptances | Items]:
+def _find_items(connection: Connection, question: FindItems) -> Steps[Items]:
+    part = read_extent(connection).next_part(question.after)
+    complete_from = part.after + 1 if part.after else 0
+    if part.after > question.after:
+        return Items(complete_from, min(part.after, question.up_to), 0, compress([]))
+    up_to = min(part.up_to, question.up_to)
+    through, items = yield from page_of_items(connection, question.after, up_to, question.offset)
+    return Items(complete_from, through, len(items), compress(items))
+
+
+def _find_checksum(connection: Connection, question: FindChecksum) -> Steps[Checksum]:
+    count = value = 0
+    through = question.up_to
+    for items in _pieces_after(connection, question.after):
+        if count >= CHECKSUM_ITEMS:
+            through = min(through, _index_of(items[0]))
+        end = bisect_right(items, through, key=_index_of)
+        count, value = count + end, zlib.crc32(b"".join(items[:end]), value)
+        if end < len(items):
+            break
+        yield
+    return Checksum(through, count, value)
+
+
+def _find_extent(connection: Connection) -> Steps[Extent]:
+    yield
+    return read_extent(connection)
+
+
+def answer(connection: Connection, question: Question) -> Steps[object]:
     """Search in the history as it is now, whatever comes in meanwhile."""
-    if isinstance(question, Find):
-        return _find(connection, question)
-    if isinstance(question, FindCandles):
-        return _find_candles(connection, question)
-    if isinstance(question, FindDays):
-        return _find_days(connection, question)
-    if isinstance(question, FindAcceptances):
-        return _find_acceptances(connection, question)
-    if isinstance(question, FindEnds):
-        return _find_ends(connection, question)
-    return _find_items(connection, question)
+    match question:
+        case Find():
+            steps: Steps[object] = _find(connection, question)
+        case FindCandles():
+            steps = _find_candles(connection, question)
+        case FindDays():
+            steps = _find_days(connection, question)
+        case FindAcceptances():
+            steps = _find_acceptances(connection, question)
+        case FindEnds():
+            steps = _find_ends(connection, question)
+        case FindItems():
+            steps = _find_items(connection, question)
+        case FindChecksum():
+            steps = _find_checksum(connection, question)
+        case FindExtent():
+            steps = _find_extent(connection)
+    return steps

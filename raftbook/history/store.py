@@ -1,4 +1,4 @@
-"""The history as a file: an SQLite database that only grows at its end, and shrinks at its beginning.
+"""The history as a file: an SQLite database that grows at its end, and shrinks at its beginning.
 
 What comes in stands in `fresh` first. When there is enough of it, it is packed into a block of some thousand items:
 compressed, the accounts and symbols that occur in it are noted in `places`, and its trades are added to the candles.
@@ -6,41 +6,53 @@ So it costs little to take something in, and the rest can wait while the machine
 ends take 50 to 100 bytes.
 
 The file is derived from the log. It can be deleted, and is then fetched from other nodes.
+
+Earlier releases use the same file after a rollback. They do not know the tables `extent` and `marks`, and leave them as
+they are.
 """
 
 from __future__ import annotations
 
 import sqlite3
 import zlib
-from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import reduce
+from itertools import chain, pairwise
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, NamedTuple
 from urllib.parse import quote
 
 import msgspec
 
 from raftbook.errors import SequenceGapError
-from raftbook.history.items import ACCEPTED, head_of, place_of, trade_id_of
+from raftbook.history.extent import Extent, Span
+from raftbook.history.items import ACCEPTED, Place, head_of, place_of, trade_id_of
 from raftbook.history.selection import names_in
-from raftbook.market_data.candles import KEPT, Candle, SymbolCandles, joined
+from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, SymbolCandles, joined
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind, split_events
+from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import MAX_INTEGER
 
 ITEMS_PER_BLOCK: Final = 4096
 _COMPRESSION: Final = 1
 """Level 6 takes three times as long, and saves a fifth."""
-_CHECKPOINT_PAGES: Final = 8_192
-"""32 MiB. Each checkpoint syncs the disk, which the log needs as well."""
+CHECKPOINT_BYTES: Final = 32 << 20
+"""Each checkpoint syncs the disk, which the log needs as well."""
 _CACHE_KIB: Final = 16_384
 """The accounts of a block are noted in many places of the file."""
+_BUSY_MS: Final = 1_000
+_INCREMENTAL: Final = 2
+"""The value of `auto_vacuum` in a file that can give free pages back to the disk."""
 _VERSION: Final = 1
 
 CANDLE_COLUMNS: Final = ", ".join(Candle._fields)
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS state (last_index, complete_from, last_trade_id, digest);
+CREATE TABLE IF NOT EXISTS extent (extent);
+CREATE TABLE IF NOT EXISTS marks (log_index INTEGER PRIMARY KEY, digest);
 CREATE TABLE IF NOT EXISTS fresh (number INTEGER PRIMARY KEY, item_count, items);
 CREATE TABLE IF NOT EXISTS blocks (
     number INTEGER PRIMARY KEY, last_index, last_time, last_trade_id, first_order_id, item_count, items
@@ -55,6 +67,9 @@ CREATE TABLE IF NOT EXISTS candles (
 ) WITHOUT ROWID;
 """.replace("{candle}", CANDLE_COLUMNS)
 _ONE_CANDLE: Final = f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start = ?"  # noqa: S608
+_CANDLES_FROM: Final = (
+    f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start >= ? ORDER BY start"  # noqa: S608
+)
 _SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?{', ?' * len(Candle._fields)})"  # noqa: S608
 
 
@@ -88,37 +103,88 @@ def refusing_damage() -> Iterator[None]:
         raise
 
 
+def read_extent(connection: sqlite3.Connection) -> Extent:
+    index, complete_from = connection.execute("SELECT last_index, complete_from FROM state").fetchone()
+    (raw,) = connection.execute("SELECT extent FROM extent").fetchone()
+    written = msgspec.msgpack.decode(raw, type=Extent)
+    if written.complete_from == complete_from:
+        return Extent(index, written.removed_up_to, written.gaps)
+    # An earlier release has skipped or removed something. It does not say what, so all before it counts as a gap.
+    return Extent(index, 0, (Span(0, complete_from - 1),)).removed(written.removed_up_to)
+
+
+class _State(NamedTuple):
+    extent: Extent
+    last_trade_id: int | None
+    """None if any trade may come next."""
+    digest: bytes
+
+
+def _trades_in(items: list[bytes]) -> list[Trade]:
+    return [*map(decode_trade, of_kind(items, TRADE))]
+
+
+def _first_order_id(items: list[bytes]) -> int | None:
+    return next((head_of(item).number for item in items if kind_of(item) == ACCEPTED), None)
+
+
 class Store:
-    """`index` is the last log index that was taken in. From `complete_from` on, nothing is missing.
+    """sqlite3.Error where the file cannot be used. Nothing was changed then."""
 
-    sqlite3.Error where the file cannot be used. Nothing was changed then.
-    """
+    def __init__(self, path: Path | str, *, is_durable: bool = True, checkpoint_bytes: int = CHECKPOINT_BYTES) -> None:
+        """Open the file, or begin a new one. With `is_durable`, it survives a loss of power.
 
-    def __init__(self, path: Path | str, *, is_durable: bool = True) -> None:
-        """Open the file, or begin a new one. With `is_durable`, it survives a loss of power."""
+        When SQLite's write-ahead file has `checkpoint_bytes`, it is written into the database.
+        """
         self._path = str(path)
         self._is_durable = is_durable
         # One thread uses it at a time, and not always the one that opened it.
         self._connection = sqlite3.connect(
-            self._path, isolation_level=None, timeout=1.0, cached_statements=256, check_same_thread=False
+            self._path, isolation_level=None, timeout=_BUSY_MS / 1000, cached_statements=256, check_same_thread=False
         )
-        (version,) = self._connection.execute("PRAGMA user_version").fetchone()
-        if version not in (0, _VERSION):
+        try:
+            self._open(checkpoint_bytes)
+        except BaseException:
             self._connection.close()
-            raise DamagedFileError(f"version {version} of the history is not known")
-        self._connection.executescript(
-            f"PRAGMA journal_mode=WAL; PRAGMA synchronous={'NORMAL' if is_durable else 'OFF'};"
-            f"PRAGMA cache_size=-{_CACHE_KIB}; PRAGMA wal_autocheckpoint={_CHECKPOINT_PAGES};"
-            f"PRAGMA user_version={_VERSION}; {_TABLES}"
-        )
-        found = self._connection.execute("SELECT * FROM state").fetchone()
-        if found is None:
-            found = (0, 0, 0, b"")
-            self._connection.execute("INSERT INTO state VALUES (?, ?, ?, ?)", found)
-        self._keep(found)
+            raise
         self.begun: list[bytes] = []
         """The first items of the next entry, if a page from another node ended within it."""
+
+    def _open(self, checkpoint_bytes: int) -> None:
+        connection, version = self._connection, self._figure("user_version")
+        if version not in (0, _VERSION):
+            raise DamagedFileError(f"version {version} of the history is not known")
+        connection.executescript(
+            f"PRAGMA auto_vacuum={_INCREMENTAL}; PRAGMA journal_mode=WAL; PRAGMA secure_delete=OFF;"
+            f"PRAGMA synchronous={'NORMAL' if self._is_durable else 'OFF'}; PRAGMA cache_size=-{_CACHE_KIB};"
+            f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self._figure('page_size')};"
+            f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION}; {_TABLES} COMMIT;"
+        )
+        with self._transaction():
+            if connection.execute("SELECT * FROM state").fetchone() is None:
+                connection.execute("INSERT INTO state VALUES (0, 0, 0, x'')")
+            if connection.execute("SELECT * FROM extent").fetchone() is None:
+                connection.execute("INSERT INTO extent VALUES (?)", (msgspec.msgpack.encode(Extent()),))
+        last_trade_id, digest = connection.execute("SELECT last_trade_id, digest FROM state").fetchone()
+        self._state = _State(read_extent(connection), last_trade_id, digest)
+        self._count_fresh()
+
+    def _count_fresh(self) -> None:
         (self._fresh_count,) = self._connection.execute("SELECT ifnull(sum(item_count), 0) FROM fresh").fetchone()
+
+    @property
+    def extent(self) -> Extent:
+        return self._state.extent
+
+    @property
+    def index(self) -> int:
+        """The last log index that was taken in."""
+        return self._state.extent.index
+
+    @property
+    def digest(self) -> bytes:
+        """The digest chain at `index`. Empty if it is not known."""
+        return self._state.digest
 
     def close(self) -> None:
         self._connection.close()
@@ -143,6 +209,18 @@ class Store:
                 self._connection.execute("ROLLBACK")
             raise
 
+    @contextmanager
+    def _changing(self, state: _State) -> Iterator[sqlite3.Connection]:
+        """A transaction that leads to `state`."""
+        extent = state.extent
+        with self._transaction() as connection:
+            yield connection
+            sql = "UPDATE state SET last_index = ?, complete_from = ?, last_trade_id = ?, digest = ?"
+            connection.execute(sql, (extent.index, extent.complete_from, state.last_trade_id, state.digest))
+            if (extent.removed_up_to, extent.gaps) != (self.extent.removed_up_to, self.extent.gaps):
+                connection.execute("UPDATE extent SET extent = ?", (msgspec.msgpack.encode(extent),))
+        self._state = state
+
     # What comes in.
 
     def add(self, index: int, items: Sequence[bytes], digest: bytes = b"") -> None:
@@ -152,7 +230,7 @@ class Store:
         """
         assert index >= self.index, f"the history at {self.index} does not go back to {index}"
         trades = of_kind(list(items), TRADE)
-        last_trade_id = self._last_trade_id
+        last_trade_id = self._state.last_trade_id
         if trades:
             first, last = trade_id_of(trades[0]), trade_id_of(trades[-1])
             if last - first + 1 != len(trades) or (last_trade_id is not None and first != last_trade_id + 1):
@@ -160,41 +238,51 @@ class Store:
                     f"{len(trades)} trades from {first} to {last} do not follow trade {last_trade_id}"
                 )
             last_trade_id = last
-        with self._transaction() as connection:
-            if items:
-                connection.execute("INSERT INTO fresh VALUES (NULL, ?, ?)", (len(items), b"".join(items)))
-            state = self._write_state(index, self.complete_from, last_trade_id, digest)
-        self._keep(state)
-        self._fresh_count += len(items)
+        self._append(items, _State(self.extent.ending_at(index), last_trade_id, digest))
 
-    def add_page(self, through: int, items: Sequence[bytes]) -> None:
-        """Take in what another node has: all items up to `through`, and perhaps the first ones of the next entry.
+    def add_page(self, through: int, items: Sequence[bytes], *, may_have_gaps: bool = False) -> None:
+        """Take in what another history has: all items up to `through`, and perhaps the first ones of the next entry.
 
-        SequenceGapError: as in `add`.
+        SequenceGapError: as in `add`, unless the items `may_have_gaps`.
         """
         found = [*self.begun, *items]
         whole = bisect_right(found, through, key=lambda item: place_of(item).log_index)
-        self.add(through, found[:whole])
+        if may_have_gaps:
+            self._append(found[:whole], _State(self.extent.ending_at(through), None, b""))
+        else:
+            self.add(through, found[:whole])
         self.begun = found[whole:]
 
-    def skip(self, index: int) -> None:
-        """Go on after `index`, though what came before it is not known."""
-        with self._transaction():
-            state = self._write_state(index, index + 1, None, b"")
-        self._keep(state)
+    def skip(self, index: int, known: Sequence[bytes] = ()) -> None:
+        """Go on after `index`, and leave a gap up to there. It keeps the `known` items that lie in the gap."""
+        items = [item for item in known if self.index < place_of(item).log_index <= index]
+        self._append(items, _State(self.extent.skipped(index), None, b""))
         self.begun = []
 
-    def _write_state(self, *state: int | bytes | None) -> tuple[Any, ...]:
-        sql = "UPDATE state SET last_index = ?, complete_from = ?, last_trade_id = ?, digest = ?"
-        self._connection.execute(sql, state)
-        return state
+    def _append(self, items: Sequence[bytes], state: _State) -> None:
+        with self._changing(state):
+            self._add_fresh(items)
+        self._fresh_count += len(items)
 
-    def _keep(self, state: tuple[Any, ...]) -> None:
-        """What a transaction wrote that has succeeded."""
-        self.index: int
-        self.complete_from: int
-        self.digest: bytes
-        self.index, self.complete_from, self._last_trade_id, self.digest = state
+    def _add_fresh(self, items: Sequence[bytes]) -> None:
+        if items:
+            self._connection.execute("INSERT INTO fresh VALUES (NULL, ?, ?)", (len(items), b"".join(items)))
+
+    def mark(self, index: int, digest: bytes) -> None:
+        """Note that the history up to `index` is that of the log whose digest chain is `digest` there."""
+        assert index <= self.index, f"the history at {self.index} has not come to {index}"
+        with self._changing(self._state._replace(digest=digest) if index == self.index else self._state) as connection:
+            connection.execute("INSERT OR REPLACE INTO marks VALUES (?, ?)", (index, digest))
+
+    def marks(self) -> dict[int, bytes]:
+        """The digests that are known, by log index."""
+        return {**dict(self._connection.execute("SELECT * FROM marks")), self.index: self.digest}
+
+    def succeed(self, other: Store, extent: Extent) -> None:
+        """Go on where `other` ends, since this is a copy of it that has `extent`."""
+        with self._changing(other._state._replace(extent=extent)) as connection:
+            marks = [mark for mark in other.marks().items() if mark[1]]
+            connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks)
 
     def sync(self) -> None:
         """Returns when all that was taken in is on the disk."""
@@ -235,9 +323,8 @@ class Store:
         self._fresh_count -= packed
 
     def _add_block(self, items: list[bytes]) -> None:
-        trades = [*map(decode_trade, of_kind(items, TRADE))]
+        trades = _trades_in(items)
         trade_id = trades[-1].trade_id if trades else None
-        first_order_id = next((head_of(item).number for item in items if kind_of(item) == ACCEPTED), None)
         try:
             names = names_in(items, trades)
         except (IndexError, UnicodeDecodeError) as error:  # Unlike blocks, fresh items have no checksum.
@@ -245,26 +332,158 @@ class Store:
         connection = self._connection
         if trade_id is None:
             (trade_id,) = connection.execute("SELECT ifnull(max(last_trade_id), 0) FROM blocks").fetchone()
-        block = (*place_of(items[-1]), trade_id, first_order_id, len(items), compress(items))
+        block = (*place_of(items[-1]), trade_id, _first_order_id(items), len(items), compress(items))
         number = connection.execute("INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)", block).lastrowid
         connection.executemany("INSERT INTO places VALUES (?, ?)", [(name, number) for name in names])
-        self._add_candles(SymbolCandles(trades))
-
-    def _add_candles(self, candles: SymbolCandles) -> None:
+        candles = SymbolCandles(trades)
         for symbol in candles.minutes:
             for length in KEPT:
-                for candle in candles.of_length(symbol, length):
-                    key = (symbol, length, candle.start)
-                    before = self._connection.execute(_ONE_CANDLE, key).fetchone()
-                    whole = candle if before is None else joined(candle_from(before), candle)
-                    row = [value if value <= MAX_INTEGER else str(value) for value in whole]
-                    self._connection.execute(_SET_CANDLE, (symbol, length, *row))
+                self._add_candles(symbol, length, candles.of_length(symbol, length))
+
+    def _add_candles(self, symbol: str, length: int, candles: Iterable[Candle]) -> None:
+        for candle in candles:
+            before = self._connection.execute(_ONE_CANDLE, (symbol, length, candle.start)).fetchone()
+            whole = candle if before is None else joined(candle_from(before), candle)
+            row = [value if value <= MAX_INTEGER else str(value) for value in whole]
+            self._connection.execute(_SET_CANDLE, (symbol, length, *row))
+
+    def _blocks(self, condition: str, *values: int) -> Iterator[tuple[int, list[bytes]]]:
+        """The number and the items of each block that meets `condition`. Blocks may be deleted meanwhile."""
+        sql = f"SELECT number FROM blocks {condition}"  # noqa: S608
+        for (number,) in self._connection.execute(sql, values).fetchall():
+            sql = "SELECT items, item_count FROM blocks WHERE number = ?"
+            yield number, decompress(*self._connection.execute(sql, (number,)).fetchone())
+
+    def _fresh(self) -> list[bytes]:
+        rows = self._connection.execute("SELECT items, item_count FROM fresh ORDER BY number")
+        return [item for row in rows for item in split_events(*row)]
+
+    def _replace_fresh(self, items: Sequence[bytes]) -> None:
+        self._connection.execute("DELETE FROM fresh")
+        self._add_fresh(items)
+
+    def _symbols(self) -> Iterator[str]:
+        """Those that have candles."""
+        symbol, sql = "", "SELECT min(symbol) FROM candles WHERE symbol > ?"
+        while (symbol := self._connection.execute(sql, (symbol,)).fetchone()[0]) is not None:
+            yield symbol
+
+    # Single items.
+
+    def last_place(self) -> Place | None:
+        """That of the newest item. None if there are no items."""
+        row = self._connection.execute("SELECT items, item_count FROM fresh ORDER BY number DESC LIMIT 1").fetchone()
+        if row is not None:
+            return place_of(split_events(*row)[-1])
+        row = self._connection.execute("SELECT last_index, last_time FROM blocks ORDER BY number DESC").fetchone()
+        return None if row is None else Place(*row)
+
+    def index_of(self, time: int, part: bytes) -> int:
+        """The log index of the item of this time that contains `part`. 0 if there is none."""
+        sql = "SELECT min(last_time) FROM blocks WHERE last_time > ?"
+        (later,) = self._connection.execute(sql, (time,)).fetchone()
+        blocks = self._blocks("WHERE last_time BETWEEN ? AND ?", time, later or time)
+        items = chain((item for _, items in blocks for item in items), () if later else self._fresh())
+        places = (place_of(item) for item in items if part in item)
+        return next((place.log_index for place in places if place.timestamp == time), 0)
 
     # What leaves.
 
+    def cut(self, index: int) -> None:
+        """Forget what came after `index`. O(what is removed, and the minute before it)."""
+        assert index <= self.index, f"the history at {self.index} has not come to {index}"
+        kept: list[bytes] = []
+        since: int | None = None
+        with self._changing(_State(self.extent.ending_at(index), None, b"")) as connection:
+            for number, items in self._blocks("WHERE last_index > ? ORDER BY last_index, number", index):
+                if since is None:
+                    since = place_of(items[0]).timestamp
+                    kept = items
+                self._delete_block(number, items)
+            self._replace_fresh([item for item in (*kept, *self._fresh()) if place_of(item).log_index <= index])
+            if since is not None:
+                self._count_candles_again(since)
+            connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
+        self._count_fresh()
+        self.begun = []
+
+    def _count_candles_again(self, since: int) -> None:
+        """The blocks from `since` on are gone. That minute is made from blocks, its hour from minutes, and so on."""
+        connection, minute = self._connection, since - since % MINUTE_NS
+        symbols = [*self._symbols()]
+        later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
+        connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start >= ?", later)
+        for _, items in self._blocks("WHERE last_time >= ? ORDER BY last_time, number", minute):
+            candles = SymbolCandles(trade for trade in _trades_in(items) if trade.timestamp >= minute)
+            for symbol, minutes in candles.minutes.items():
+                self._add_candles(symbol, MINUTE_NS, minutes)
+        for part, length in pairwise(KEPT):
+            start = since - since % length
+            for symbol in symbols:
+                if parts := [*map(candle_from, connection.execute(_CANDLES_FROM, (symbol, part, start)))]:
+                    self._add_candles(symbol, length, [reduce(joined, parts)._replace(start=start)])
+
+    def remove_oldest(self) -> bool:
+        """Forget the oldest block, and the candles that ended before it did. Returns whether there was one.
+
+        The other candles stay whole: what was added to them is not taken away.
+        """
+        for number, items in self._blocks("ORDER BY number LIMIT 1"):
+            with self._removing(place_of(items[-1])):
+                self._delete_block(number, items)
+            return True
+        return False
+
+    def remove_before(self, time: int) -> bool:
+        """Forget the oldest items that came before `time`, at most a block. Returns whether there were any."""
+        number, items = next(self._blocks("ORDER BY number LIMIT 1"), None) or (None, self._fresh())
+        count = bisect_left(items, time, key=lambda item: place_of(item).timestamp)
+        if not count:
+            return False
+        rest = items[count:]
+        with self._removing(place_of(items[count - 1])) as connection:
+            if number is None:
+                self._replace_fresh(rest)
+            elif not rest:
+                self._delete_block(number, items)
+            else:
+                sql = "UPDATE blocks SET first_order_id = ?, item_count = ?, items = ? WHERE number = ?"
+                connection.execute(sql, (_first_order_id(rest), len(rest), compress(rest), number))
+                self._delete_places(number, names_in(items, _trades_in(items)) - names_in(rest, _trades_in(rest)))
+        self._count_fresh()
+        return True
+
+    def remove_candles(self, time: int) -> None:
+        """Forget the candles that ended by `time`."""
+        with self._transaction():
+            self._delete_candles(time)
+
+    @contextmanager
+    def _removing(self, last: Place) -> Iterator[sqlite3.Connection]:
+        with self._changing(self._state._replace(extent=self.extent.removed(last.log_index))) as connection:
+            yield connection
+            self._delete_candles(last.timestamp)
+
+    def _delete_candles(self, time: int) -> None:
+        ended = [(symbol, length, time - length) for symbol in self._symbols() for length in KEPT]
+        self._connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start <= ?", ended)
+
+    def _delete_block(self, number: int, items: list[bytes]) -> None:
+        self._connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
+        self._delete_places(number, names_in(items, _trades_in(items)))
+
+    def _delete_places(self, number: int, names: set[str]) -> None:
+        places = [(name, number) for name in names]
+        self._connection.executemany("DELETE FROM places WHERE name = ? AND block = ?", places)
+
+    # Room.
+
     def size_bytes(self) -> int:
         """What the history takes of the file. The rest is free for what comes."""
-        return (self._figure("page_count") - self.spare_pages()) * self._figure("page_size")
+        return self.file_bytes() - self.spare_pages() * self._figure("page_size")
+
+    def file_bytes(self) -> int:
+        return self._figure("page_count") * self._figure("page_size")
 
     def spare_pages(self) -> int:
         return self._figure("freelist_count")
@@ -273,30 +492,18 @@ class Store:
         (figure,) = self._connection.execute(f"PRAGMA {name}").fetchone()
         return int(figure)
 
-    def spans_ns(self) -> int:
-        """From the end of the oldest block to that of the newest."""
-        sql = "SELECT ifnull(max(last_time) - min(last_time), 0) FROM blocks"
-        (duration,) = self._connection.execute(sql).fetchone()
-        return int(duration)
+    @property
+    def can_shrink(self) -> bool:
+        """False for a file that an earlier release began."""
+        return self._figure("auto_vacuum") == _INCREMENTAL
 
-    def remove_oldest(self) -> bool:
-        """Forget the oldest block, and the candles that ended before it did. Returns whether there was one.
+    def shrink(self, pages: int) -> None:
+        """Give so many spare pages back to the disk. The file gets shorter with the next checkpoint."""
+        self._connection.executescript(f"PRAGMA incremental_vacuum({pages})")
 
-        The other candles stay whole: what was added to them is not taken away.
-        """
-        first = self._connection.execute("SELECT * FROM blocks ORDER BY number LIMIT 1").fetchone()
-        if first is None:
-            return False
-        number, last_index, last_time, _, _, item_count, raw = first
-        items = decompress(raw, item_count)
-        names = names_in(items, [*map(decode_trade, of_kind(items, TRADE))])
-        with self._transaction() as connection:
-            connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
-            places = [(name, number) for name in names]
-            connection.executemany("DELETE FROM places WHERE name = ? AND block = ?", places)
-            ended = [(name, length, last_time - length) for name in names for length in KEPT]
-            connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start <= ?", ended)
-            complete_from = max(self.complete_from, last_index + 1)
-            state = self._write_state(self.index, complete_from, self._last_trade_id, self.digest)
-        self._keep(state)
-        return True
+    def checkpoint(self) -> None:
+        """Empty the write-ahead file into the database, as far as no reader needs it. It waits for none."""
+        try:
+            self._connection.executescript("PRAGMA busy_timeout=0; PRAGMA wal_checkpoint(TRUNCATE)")
+        finally:
+            self._connection.execute(f"PRAGMA busy_timeout={_BUSY_MS}")

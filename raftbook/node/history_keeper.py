@@ -7,12 +7,14 @@ confirmed is kept, and sent again if the process has to be started again.
 from __future__ import annotations
 
 import asyncio
+import heapq
 import os
 import socket
 import subprocess
 import sys
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import islice
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -21,26 +23,31 @@ from structlog import get_logger
 
 import raftbook
 from raftbook.errors import NotReadyError
+from raftbook.history.items import place_of
 from raftbook.history.messages import (
     Answered,
     Ask,
-    Forget,
+    Confirmed,
+    Evidence,
     Found,
     Frames,
     FromHistory,
     Kept,
     Missing,
+    Notice,
     Settings,
     Supply,
     Sync,
     Synced,
     Told,
+    Witness,
     decode_from_history,
     frame,
 )
 from raftbook.history.questions import Items, Question
 from raftbook.node.logs import traceback_of
 from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.execution import EntryResult
 
 _log = get_logger()
@@ -54,6 +61,7 @@ _RESTART_S: Final = 1.0
 _SNAPSHOT_WAITS_S: Final = 60.0
 _READ_BYTES: Final = 1 << 20
 _STOP_S: Final = 5.0
+_WITNESSES: Final = 100
 
 
 class HistoryKeeper:
@@ -75,7 +83,11 @@ class HistoryKeeper:
         self._questions = 0
         self._synced_index = 0
         self._found: Found | None = None
-        """What the file had when the process began, until that is compared with the log."""
+        """What the file had when the process began, until the log has come as far."""
+        self._beginnings = [(state().index, state().chain_digest)]
+        """The states that this node has started from, or got as snapshots."""
+        self._is_confirmed = False
+        """Whether the file has been found right since the node started."""
         self._snapshot_waits: tuple[int, float] | None = None
         """The index of a snapshot that waits for the history, and since when."""
         self._has_asked_to_sync = False
@@ -114,6 +126,8 @@ class HistoryKeeper:
 
     def applied(self, index: int) -> None:
         self._index = index
+        if self._found is not None and index >= self._found.index:
+            self._compare(self._found)
         if self._size_bytes > _SEND_BYTES:
             self._tell()
         elif self._timer is None and self._results:
@@ -123,14 +137,16 @@ class HistoryKeeper:
         """A snapshot has replaced the state: what led to it is missing."""
         self._tell()
         self._index = self._told_index = self._state().index
+        self._beginnings.append((self._index, self._state().chain_digest))
         self._tell(is_due=True)
+        if self._found is not None:
+            self._compare(self._found)
 
     def _tell(self, *, is_due: bool = False) -> None:
         """Send what the log led to since the last time. `is_due`: also if that is nothing."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        self._compare()
         if self._index == self._told_index and not is_due:
             return
         state = self._state()
@@ -148,15 +164,18 @@ class HistoryKeeper:
             self._waiting_bytes = 0
             self._process.kill()
 
-    def _compare(self) -> None:
+    def _compare(self, found: Found) -> None:
         """The file may be from another life of this node, such as one before a backup was restored."""
-        found, state = self._found, self._state()
-        if found is not None and state.index >= found.index:
-            self._found = None
-            digest = state.digest_at(found.index)
-            if digest is not None and found.digest and digest != found.digest.hex():
-                _log.warning("the history belongs to another log, and is built anew", index=found.index)
-                self._write(frame(Forget()))
+        state = self._state()
+        is_final = state.index >= found.index
+        self._found = None if is_final else found
+        digest = state.digest_at(found.index) if found.digest else None
+        if digest == found.digest.hex() or (digest is None and is_final and self._is_confirmed):
+            self._write(frame(Confirmed(found)))
+        else:
+            self._tell()
+            witnesses = heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
+            self._write(frame(Evidence(found, self._beginnings, witnesses, is_final)))
 
     # Questions.
 
@@ -194,12 +213,12 @@ class HistoryKeeper:
         if not self._has_asked_to_sync and self._writer is not None:
             self._has_asked_to_sync = True
             self._tell()
-            self._write(frame(Sync()))
+            self._write(frame(Sync(index, bytes.fromhex(self._state().digest_at(index) or ""))))
         return now - self._snapshot_waits[1] > _SNAPSHOT_WAITS_S
 
-    def supply(self, items: Items) -> None:
+    def supply(self, missing: Missing, items: Items) -> None:
         """What there is of what is missing."""
-        self._write(frame(Supply(items)))
+        self._write(frame(Supply(missing, items)))
 
     # The process.
 
@@ -243,13 +262,14 @@ class HistoryKeeper:
                     self._hear(decode_from_history(body))
         finally:
             (self._writer or own).close()
-            self._writer = None
+            self._writer = self._found = None
             self._has_asked_to_sync = False
             self._process.kill()  # It has ended, unless something failed here. The loop must not wait for it.
             self._process.wait()
 
     def _hear(self, message: FromHistory) -> None:
         if isinstance(message, Answered):
+            self._is_confirmed = True
             if message.number in self._asked and not (answer := self._asked[message.number][1]).done():
                 answer.set_result(message.answer)
         elif isinstance(message, Kept):
@@ -257,9 +277,12 @@ class HistoryKeeper:
                 self._waiting_bytes -= len(self._waiting.popleft()[1])
         elif isinstance(message, Synced):
             self._synced_index = message.index
+            self._is_confirmed |= message.index > 0
             self._has_asked_to_sync = False
         elif isinstance(message, Found):
-            self._found = message
+            self._compare(message)
+        elif isinstance(message, Notice):
+            _log.warning(message.event, **message.details)
         elif isinstance(message, Missing):
             self._on_missing(message)
         else:
@@ -268,3 +291,13 @@ class HistoryKeeper:
                 _log.warning("the history cannot be written; orders are executed all the same", reason=message.reason)
             else:
                 _log.info("the history is written again")
+
+
+def _witnesses(state: StateMachine, time: int) -> Iterator[Witness]:
+    """The latest trades of each symbol and transfers of each account up to `time`. O(those in the state)."""
+    for book in state.exchange.books.values():
+        trades = (Witness(place_of(trade).timestamp, trade) for trade in reversed(book.trades))
+        yield from islice((trade for trade in trades if trade.time <= time), _WITNESSES)
+    for transfers in state.exchange.funds.transfers.values():
+        done = (one for one in reversed(transfers.values()) if one.reason is None and one.time <= time)
+        yield from (Witness(one.time, encode_plain(one.reference)) for one in islice(done, _WITNESSES))

@@ -1,8 +1,8 @@
 """What the history of a node misses, it gets from the other nodes.
 
 A node misses a part of the log after it got a snapshot, and all of it if its history was lost. It asks one node after
-the other, a page at a time. If none has all, it takes the most that there is. That is at least the latest trades, which
-are part of the state.
+the other, a page at a time. If none has the next part, it goes on with a gap, in which it has only the latest trades of
+its state. The history asks for its gaps again and again.
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ class HistorySupply:
     """When something came last, or was missing first."""
     _asked: tuple[str, float] | None = None
     """Whom this node asks now, and since when."""
-    _unable: dict[str, Items | None] = field(default_factory=dict)
-    """Peers that do not have the next part, with what they have."""
+    _unable: dict[str, int | None] = field(default_factory=dict)
+    """Peers that do not have the next part, with the log index at which theirs begins. None if they may yet get it."""
     _answering: dict[str, asyncio.Task[None]] = field(default_factory=dict)
 
     def connected(self, peer: str, hello: Hello) -> None:
@@ -64,7 +64,7 @@ class HistorySupply:
 
     def missing(self, missing: Missing) -> None:
         """The history asks for the next part."""
-        if missing.up_to > self._logged_up_to:
+        if missing.is_urgent and missing.up_to > self._logged_up_to:
             self._logged_up_to = missing.up_to
             _log.info("the history gets what it misses from other nodes", after=missing.after, up_to=missing.up_to)
         self._missing = missing
@@ -87,35 +87,41 @@ class HistorySupply:
         missing = self._missing
         if missing is None or self._asked is None or self._asked[0] != peer:
             return
-        if (page.after, page.offset) != (missing.after, missing.offset):
-            return  # It comes so late that another node has answered before.
-        items = Items(page.complete_from, page.through, page.item_count, page.items)
-        if items.complete_from <= missing.after + 1 and (items.through > missing.after or items.item_count):
-            self._supply(items)
+        if (page.after, page.offset) != (missing.after, missing.offset) or page.through > missing.up_to:
+            return  # It answers an earlier request.
+        if page.complete_from > missing.after + 1:
+            self._unable[peer] = page.complete_from
+        elif page.through > missing.after or page.item_count:
+            self._supply(missing, Items(page.complete_from, page.through, page.item_count, page.items))
+            return
         else:
-            self._unable[peer] = items
-            self._ask()
+            self._unable[peer] = None
+        self._ask()
 
     def _ask(self) -> None:
-        assert self._missing is not None
+        missing, connected = self._missing, self._transport.connected
+        assert missing is not None
         self._asked = None
-        for peer in self._transport.connected:
+        for peer in connected:
             if peer in self._able and peer not in self._unable:
                 self._asked = peer, self._clock()
-                self._transport.send(peer, HistoryRequest(*msgspec.structs.astuple(self._missing)))
+                self._transport.send(peer, HistoryRequest(missing.after, missing.up_to, missing.offset))
                 return
-        if self._peers() and self._clock() - self._since < PATIENCE_S:
+        lacking = {peer: begin for peer, begin in self._unable.items() if begin is not None}
+        without_history = {*connected} - self._able
+        may_help = {*self._peers()} - lacking.keys() - without_history
+        if missing.is_urgent and may_help and self._clock() - self._since < PATIENCE_S:
             self._unable.clear()  # They are asked again at the next review.
             return
-        after = self._missing.after
-        found = [items for items in self._unable.values() if items is not None and items.through > after]
-        _log.warning("no other node has all that the history misses", after=after, up_to=self._missing.up_to)
-        self._supply(min(found, key=lambda items: items.complete_from, default=None) or self._latest_trades())
+        complete_from = min([missing.up_to + 1, *lacking.values()])
+        trades = []
+        if missing.is_urgent:
+            _log.warning("no other node has all that the history misses", after=missing.after, up_to=complete_from - 1)
+            trades = self._latest_trades(complete_from - 1)
+        self._supply(missing, Items(complete_from, complete_from - 1, len(trades), compress(trades)))
 
-    def _latest_trades(self) -> Items:
+    def _latest_trades(self, up_to: int) -> list[bytes]:
         """As many as follow each other without a gap. O(trades in the state)."""
-        assert self._missing is not None
-        up_to = self._missing.up_to
         books = self._state().exchange.books.values()
         trades = sorted((trade_id_of(trade), trade) for book in books for trade in book.trades)
         latest: list[bytes] = []
@@ -126,12 +132,11 @@ class HistorySupply:
                     break
                 oldest_id = trade_id
                 latest.append(trade)
-        latest.reverse()
-        return Items(up_to + 1, up_to, len(latest), compress(latest))
+        return latest[::-1]
 
-    def _supply(self, items: Items) -> None:
+    def _supply(self, missing: Missing, items: Items) -> None:
         self._missing = self._asked = None
-        self._keeper.supply(items)
+        self._keeper.supply(missing, items)
 
     # What others miss.
 

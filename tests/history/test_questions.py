@@ -250,7 +250,7 @@ def test_what_is_removed_is_the_oldest_and_every_answer_says_so(store, played):
     assert 0 < page.complete_from <= played.index
     known = [(trade, note) for trade, note in whole if trade.log_index >= page.complete_from]
     assert [(trade_of(answer), answer.note) for answer in page.answers][-len(known) :] == known
-    first = next(trade.timestamp for trade in played.trades if trade.log_index >= page.complete_from)
+    first = next(trade.timestamp for trade, _ in known if trade.symbol == "ACME")
     for name, interval in CANDLE_INTERVALS.items():
         found = answered(store, FindCandles("ACME", name, 10_000))
         assert found.known_from <= first

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import shutil
 import signal
 import sqlite3
 from typing import TYPE_CHECKING
@@ -14,7 +15,7 @@ import pytest
 from raftbook.errors import NotReadyError
 from raftbook.history.messages import Settings
 from raftbook.history.process import FILE_NAME
-from raftbook.history.questions import Find, Page
+from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.state_machine import StateMachine
@@ -168,10 +169,72 @@ async def test_the_history_of_another_log_is_not_taken_for_its_own(tmp_path):
     (foreign,), (own,) = (tuple((tmp_path / name).rglob(FILE_NAME)) for name in ("one", "two"))
     foreign.rename(own)
     async with market(tmp_path / "two") as service:
+        assert len((await fills(service)).answers) == 2
         await trade(service, 2, 9)
-        async with asyncio.timeout(10):
-            while len((await fills(service)).answers) != 20:  # noqa: ASYNC110 (nothing tells it)
-                await asyncio.sleep(0.1)
+        assert len((await fills(service)).answers) == 20
+
+
+COMPACTING = {"snapshot_entries": 10, "log_retain_entries": 0}
+
+
+async def life(folder: Path, first: int, *, trades: bool = True) -> None:
+    """The node runs for 15 trades or deposits, and has a snapshot of some of them."""
+    async with market(folder, **COMPACTING) as service:
+        began_at = service.state.index
+        if trades:
+            await trade(service, first, 15)
+        else:
+            await service.submit([command_from_fields("add_asset", {"asset": "USD", "decimals": 0})], wait_s=5)
+            for number in range(first, first + 15):
+                deposit = {"account": "alice", "asset": "USD", "amount": "1", "reference": f"r{number}"}
+                await service.submit([command_from_fields("deposit", deposit)], wait_s=5)
+        async with asyncio.timeout(20):
+            while service.status().base_index <= began_at + 2:  # noqa: ASYNC110 (a node tells this by its status alone)
+                await asyncio.sleep(0.01)
+        await fills(service)
+
+
+def take_history(source: Path, target: Path) -> None:
+    (old,), (new,) = (tuple(folder.rglob(FILE_NAME)) for folder in (target, source))
+    shutil.copy(new, old)
+
+
+@pytest.mark.parametrize("trades", [True, False])
+async def test_a_history_that_is_ahead_of_a_restored_log_tells_nothing_that_the_log_lacks(tmp_path, trades):
+    question = FILLS if trades else Find("transfers", 1000)
+    await life(tmp_path / "live", 1, trades=trades)
+    shutil.copytree(tmp_path / "live", tmp_path / "backup")
+    await life(tmp_path / "live", 16, trades=trades)
+    take_history(tmp_path / "live", tmp_path / "backup")
+    async with market(tmp_path / "backup", **COMPACTING) as service:
+        page = await service.history.ask(question, Page, timeout_s=10)
+        assert (page.complete_from, len(page.answers)) == (0, 30 if trades else 15)
+
+
+@pytest.mark.parametrize("trades", [True, False])
+async def test_a_lone_node_keeps_its_history_that_ends_before_the_snapshot_and_counts_nothing_twice(tmp_path, trades):
+    await life(tmp_path / "live", 1, trades=trades)
+    shutil.copytree(tmp_path / "live", tmp_path / "backup")
+    await life(tmp_path / "live", 16, trades=trades)
+    take_history(tmp_path / "backup", tmp_path / "live")
+    async with market(tmp_path / "live", **COMPACTING) as service:
+        page = await service.history.ask(Find("orders" if trades else "transfers", 1000), Page, timeout_s=10)
+        assert page.complete_from > 0
+        assert len(page.answers) >= (30 if trades else 15)
+        if trades:
+            assert len((await fills(service)).answers) == 60
+            days = await service.history.ask(FindCandles("ACME", "1d", 10), Candles, timeout_s=10)
+            assert sum(day.trade_count for day in days.candles) == 30
+
+
+async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_snapshot(tmp_path):
+    await life(tmp_path / "other", 100, trades=False)
+    await life(tmp_path / "own", 1)
+    await life(tmp_path / "own", 16)
+    take_history(tmp_path / "other", tmp_path / "own")
+    async with market(tmp_path / "own", **COMPACTING) as service:
+        assert (await service.history.ask(Find("transfers", 1000), Page, timeout_s=10)).answers == []
+        assert len((await fills(service)).answers) == 60
 
 
 async def test_a_node_that_ends_while_its_process_starts_leaves_no_process(tmp_path):

@@ -44,5 +44,4 @@ class DirectHistory:
     def restored(self, state) -> None:
         """As a node that no other one can help: it has the latest trades."""
         trades = sorted((trade for book in state.exchange.books.values() for trade in book.trades), key=trade_id_of)
-        self.store.skip(state.index)
-        self.store.add(state.index, trades)
+        self.store.skip(state.index, trades)

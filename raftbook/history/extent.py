@@ -1,0 +1,66 @@
+"""Which log indexes a history covers. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from msgspec import Struct
+
+
+class Span(NamedTuple):
+    """The log indexes after `after` and up to `up_to`."""
+
+    after: int
+    up_to: int
+
+
+def without(spans: Iterable[Span], taken: Span) -> tuple[Span, ...]:
+    parts = (
+        part
+        for span in spans
+        for part in (Span(span.after, min(span.up_to, taken.after)), Span(max(span.after, taken.up_to), span.up_to))
+    )
+    return tuple(part for part in parts if part.after < part.up_to)
+
+
+class Extent(Struct, frozen=True, array_like=True):
+    """A history has everything up to `index`, except for two things.
+
+    Its limits have removed what came up to `removed_up_to`. It lacks its `gaps`, which are sorted, and asks other nodes
+    for them. It may have some items of both.
+    """
+
+    index: int = 0
+    removed_up_to: int = 0
+    gaps: tuple[Span, ...] = ()
+
+    @property
+    def complete_from(self) -> int:
+        """From this log index on, nothing is missing. 0 if nothing is missing at all."""
+        last = self.gaps[-1].up_to if self.gaps else self.removed_up_to
+        return last + 1 if last else 0
+
+    def next_part(self, after: int) -> Span:
+        """The first part without a gap that goes beyond `after`. If there is none, the last one, which may be empty."""
+        begin = self.removed_up_to
+        for gap in self.gaps:
+            if gap.after > max(begin, after):
+                return Span(begin, gap.after)
+            begin = gap.up_to
+        return Span(begin, self.index)
+
+    def skipped(self, index: int) -> Extent:
+        """With a gap from its end up to `index`."""
+        if index == self.index:
+            return self
+        if self.gaps and self.gaps[-1].up_to == self.index:
+            return Extent(index, self.removed_up_to, (*self.gaps[:-1], Span(self.gaps[-1].after, index)))
+        return Extent(index, self.removed_up_to, (*self.gaps, Span(self.index, index)))
+
+    def removed(self, index: int) -> Extent:
+        """Without what came up to `index`."""
+        return Extent(self.index, max(self.removed_up_to, index), without(self.gaps, Span(0, index)))
+
+    def ending_at(self, index: int) -> Extent:
+        return Extent(index, min(self.removed_up_to, index), without(self.gaps, Span(index, max(index, self.index))))

@@ -1,0 +1,44 @@
+"""Messages that wait on the disk."""
+
+from __future__ import annotations
+
+import tempfile
+from collections import deque
+
+
+class Spool:
+    """A queue. Its file has no name, so it goes with the process."""
+
+    def __init__(self, folder: str) -> None:
+        self._file = tempfile.TemporaryFile(buffering=0, dir=folder)  # noqa: SIM115 (it is open as long as the process runs)
+        self._sizes: deque[int] = deque()
+        self._begins_at = self._ends_at = 0
+
+    def __len__(self) -> int:
+        return len(self._sizes)
+
+    def put(self, body: bytes) -> None:
+        """OSError if the disk is full. The next message then replaces what was written of this one."""
+        self._file.seek(self._ends_at)
+        rest = memoryview(body)
+        while rest:
+            rest = rest[self._file.write(rest) :]
+        self._ends_at += len(body)
+        self._sizes.append(len(body))
+
+    def first(self) -> bytes:
+        self._file.seek(self._begins_at)
+        return self._file.read(self._sizes[0])
+
+    def remove_first(self) -> None:
+        self._begins_at += self._sizes.popleft()
+        if not self._sizes:
+            self.clear()
+
+    def clear(self) -> None:
+        self._sizes.clear()
+        self._begins_at = self._ends_at = 0
+        self._file.truncate(0)
+
+    def close(self) -> None:
+        self._file.close()
