@@ -86,6 +86,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     },
     "Operate a cluster": {
         "verify": Place("cli.cluster"),
+        "backup": Place("cli.backup"),
         "node": Place("cli.node", is_group=True),
         "gateway": Place("cli.gateway", is_group=True),
         "account": Place("cli.account", is_group=True),

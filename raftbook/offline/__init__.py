@@ -5,8 +5,9 @@
     stored_node   a folder at one moment: identity, vote, segments, snapshots, entries, damage
     audit         what the entries of a replay did to the balances of accounts
     views         all of that as JSON
+    backup        a checked copy of a folder, with its history
 
-It reads a copy of a folder, or the folder of a running node. It locks, creates and writes nothing, and does not see
+It reads a copy of a folder, or the folder of a running node. It changes none of the node's data, and does not see
 what the node writes meanwhile (node_folder.py).
 
 **A log does not say what is committed.** Another leader may still replace the entries after the newest snapshot, so a

@@ -108,6 +108,11 @@ class StoredNode:
     def close(self) -> None:
         self._disk.close()
 
+    @property
+    def disk(self) -> ReadOnlyDisk:
+        """The segments and snapshots, as they were at that moment."""
+        return self._disk
+
     # The log.
 
     @property

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
+from raftbook.history.store import Store
 from raftbook.replication.disk import FileDisk
 from raftbook.replication.membership import decode_voters
 from raftbook.replication.raft_core import REGULAR_COMMAND
@@ -97,6 +99,13 @@ class WrittenNode:
     def path(self, prefix: str, position: int = -1) -> Path:
         """The first or last file whose name begins so."""
         return sorted(self.folder.glob(f"{prefix}-*"))[position]
+
+
+def write_history(node: WrittenNode, index: int, digest: str | None = None) -> None:
+    """Lets the node's history come up to `index`, without items."""
+    (node.folder / "history").mkdir(exist_ok=True)
+    with closing(Store(node.folder / "history" / "history.sqlite", is_durable=False)) as store:
+        store.add(index, [], bytes.fromhex(digest or node.digests[index]))
 
 
 def fingerprint(folder: Path) -> dict[str, tuple[int, int, int, bytes]]:

@@ -1,0 +1,344 @@
+"""Backups: a consistent copy of a node's folder, made while the node may run, and checked.
+
+A backup has the log segments, snapshots, `nodes.json` and `history/` of the node, and the manifest `backup.json`. The
+manifest is created first, empty and as `backup.unfinished`. It gets its content and its name last. So a folder with
+`backup.json` is a whole backup, also after a crash.
+
+**One moment.** A read transaction holds the history still, and then the files of the log are opened (node_folder.py).
+The history gets only entries of the log, and a snapshot waits for the history. So the history nearly always ends
+between the newest snapshot and the end of the log. If it does not, both are opened again.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import secrets
+import shutil
+import sqlite3
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftbook.errors import DamagedLogError, DataFolderError, StateDivergedError, StorageError, StorageFullError
+from raftbook.offline.stored_node import StoredNode
+from raftbook.replication.disk import ReadableDisk, sync_bytes, sync_names
+
+MANIFEST_NAME: Final = "backup.json"
+UNFINISHED_NAME: Final = "backup.unfinished"
+HISTORY_NAME: Final = "history/history.sqlite"
+NODES_NAME: Final = "nodes.json"
+EVIDENCE_NAME: Final = "state-diverged.json"
+
+_VERSION: Final = 1
+_ATTEMPTS: Final = 10
+_PAUSE_S: Final = 0.1
+_PIECE_BYTES: Final = 1 << 20
+_PIECE_PAGES: Final = 1_024
+_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
+_OTHER_NODE: Final = "back up another node"
+
+
+class CheckedHistory(msgspec.Struct, frozen=True):
+    """The history has all from log index `complete_from` to `last_index`. A node adds later entries from its log.
+
+    With `has_gap`, it ends before the newest snapshot. A node starts there, so it lacks the entries in between.
+    """
+
+    complete_from: int
+    last_index: int
+    has_gap: bool
+
+
+class Checked(msgspec.Struct, frozen=True):
+    """What a replay has found. `digest` is that of the chain at `log_index`. `snapshot_index` is 0 without a snapshot.
+
+    The log does not say whether its last entries are committed. `history` is None if the node has none.
+    """
+
+    cluster: str
+    node: str
+    log_index: int
+    digest: str
+    snapshot_index: int
+    history: CheckedHistory | None
+
+
+class Checksum(msgspec.Struct, frozen=True):
+    size_bytes: int
+    sha256: str
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """`created_at` is when the backup began, in nanoseconds since the epoch. `files` are by path within the backup."""
+
+    version: int
+    backup_id: str
+    created_at: int
+    checked: Checked
+    files: dict[str, Checksum]
+
+
+class _HistoryState(NamedTuple):
+    last_index: int
+    complete_from: int
+    digest: bytes
+
+
+def create_backup(folder: Path, target: Path, cluster: str, node_id: str) -> Manifest:
+    """Copies the folder of this node to `target`, which is new or empty, and checks the copy. O(bytes).
+
+    If it fails, it removes what it has written.
+
+    Raises:
+        DataFolderError: `target` is not empty, or `folder` is not that of this node.
+        StateDivergedError, DamagedLogError, SnapshotError: the node's files are not fit for a backup.
+        StorageError: a disk refuses. StorageFullError if the one of `target` is full.
+    """
+    created_at = time.time_ns()
+    with _explained(target):
+        if not folder.is_dir():
+            raise DataFolderError(f"there is no folder {folder}; run this where {node_id} runs, with its --data-dir")
+        if target.resolve().is_relative_to(folder.resolve()):
+            raise DataFolderError(f"{target} is within the folder of {node_id}; give a folder elsewhere")
+        with _claimed(target):
+            _copy(folder, target, cluster, node_id)
+            checked = _check(target, folder)
+            _refuse_diverged(folder)  # The node may have noticed it meanwhile.
+            manifest = Manifest(_VERSION, secrets.token_hex(16), created_at, checked, _checksums(target))
+            _write(target / UNFINISHED_NAME, [msgspec.json.format(msgspec.json.encode(manifest)), b"\n"])
+            _sync_folder(target)
+            (target / UNFINISHED_NAME).rename(target / MANIFEST_NAME)
+            _sync_folder(target)
+    return manifest
+
+
+def verify_backup(backup: Path) -> Manifest:
+    """Compares the files with the manifest, and replays the log again. Changes nothing. O(bytes).
+
+    Raises:
+        DataFolderError: it is not a finished backup, or one of a later release.
+        DamagedLogError: a file is missing, was added or has changed.
+        StorageError: a file cannot be read.
+    """
+    with _explained(backup):
+        manifest, found = _read_manifest(backup), _checksums(backup)
+        for name in sorted({*found, *manifest.files}):
+            if found.get(name) != manifest.files.get(name):
+                fault = "is missing" if name not in found else "has changed" if name in manifest.files else "was added"
+                raise DamagedLogError(f"{backup / name} {fault} since the backup was made; use another backup")
+        if _check(backup, backup) != manifest.checked:
+            raise DamagedLogError(f"the files in {backup} do not hold what {MANIFEST_NAME} says; use another backup")
+    return manifest
+
+
+def _read_manifest(backup: Path) -> Manifest:
+    path = backup / MANIFEST_NAME
+    if not path.is_file():
+        fault = "is a backup that was not finished" if (backup / UNFINISHED_NAME).exists() else "is not a backup"
+        raise DataFolderError(f"{backup} {fault}: it has no {MANIFEST_NAME}; make one with `raftbook backup`")
+    try:
+        document = msgspec.json.decode(path.read_bytes(), type=dict)
+        if document.get("version", _VERSION) != _VERSION:
+            raise DataFolderError(f"{path} has the version {document['version']!r}; use the release that wrote it")
+        return msgspec.convert(document, Manifest)
+    except msgspec.DecodeError as error:
+        raise DamagedLogError(f"{path} is damaged ({error}); use another backup") from error
+
+
+# Copying.
+
+
+@contextmanager
+def _claimed(target: Path) -> Iterator[None]:
+    """Makes `target` a private folder with an unfinished manifest. Empties it again if the block fails."""
+    made = [folder for folder in (target, *target.parents) if not folder.exists()]
+    if not made and (not target.is_dir() or any(target.iterdir())):
+        raise DataFolderError(f"{target} exists, and is not an empty folder; give a new or empty folder")
+    target.mkdir(mode=0o700, parents=True, exist_ok=True)
+    target.chmod(0o700)
+    (target / UNFINISHED_NAME).touch(mode=0o600, exist_ok=False)  # Of two backups into one folder, one fails here.
+    try:
+        for folder in (target, *(folder.parent for folder in made)):
+            _sync_folder(folder)
+        yield
+    except BaseException:
+        with suppress(OSError):  # The first error says more.
+            (target / MANIFEST_NAME).unlink(missing_ok=True)
+            for path in sorted(target.iterdir(), key=lambda path: path.name == UNFINISHED_NAME):
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
+            if made:
+                target.rmdir()
+        raise
+
+
+def _copy(folder: Path, target: Path, cluster: str, node_id: str) -> None:
+    _refuse_diverged(folder)
+    if (folder / NODES_NAME).exists():  # It comes first, so that it is not ahead of the log.
+        _write(target / NODES_NAME, [(folder / NODES_NAME).read_bytes()])
+    with _one_moment(folder) as (node, history):
+        if node.identity is not None and (node.identity.cluster, node.identity.node_id) != (cluster, node_id):
+            raise DataFolderError(
+                f"{folder} belongs to {node.identity.node_id} of cluster {node.identity.cluster}, not to {node_id} of "
+                f"{cluster}; check --config, --id and --data-dir"
+            )
+        if history is not None:
+            _copy_history(history, folder / HISTORY_NAME, target / HISTORY_NAME)
+            history.close()  # The node's write-ahead file grows while this transaction lasts.
+        for name in node.disk.names():
+            _write(target / name, _pieces(node.disk, name))
+
+
+@contextmanager
+def _one_moment(folder: Path) -> Iterator[tuple[StoredNode, sqlite3.Connection | None]]:
+    """The log and the history, which do not change any more. They fit each other, unless the node's own do not."""
+    path = folder / HISTORY_NAME
+    for attempts_left in reversed(range(_ATTEMPTS)):
+        with ExitStack() as opened:
+            history, state = opened.enter_context(_history_at(path, path))
+            node = opened.enter_context(StoredNode.open(folder))
+            _refuse_damaged(node, folder)
+            if state is None or _snapshot_index(node) <= state.last_index <= node.end_index or not attempts_left:
+                yield node, history
+                return
+        time.sleep(_PAUSE_S)
+
+
+def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> None:
+    """The copy is one file, without a write-ahead file."""
+    path.parent.mkdir(mode=0o700)
+    path.touch(mode=0o600)
+    try:
+        with closing(sqlite3.connect(path, isolation_level=None)) as copy:
+            copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
+            history.backup(copy, pages=_PIECE_PAGES, progress=lambda *_: None)  # Ctrl-C works between two pieces.
+            copy.execute("PRAGMA journal_mode=DELETE")
+    except sqlite3.OperationalError as error:
+        if error.sqlite_errorcode == sqlite3.SQLITE_FULL:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)) from error
+        raise StorageError(f"cannot copy {source} to {path}: {error}; check both disks and their room") from error
+    with path.open("rb+") as file:
+        sync_bytes(file.fileno())
+    _sync_folder(path.parent)
+
+
+def _pieces(disk: ReadableDisk, name: str) -> Iterator[bytes]:
+    for offset in range(0, disk.size(name), _PIECE_BYTES):
+        yield disk.read(name, offset, _PIECE_BYTES)
+
+
+def _write(path: Path, pieces: Iterable[bytes]) -> None:
+    path.touch(mode=0o600)
+    with path.open("wb") as file:
+        file.writelines(pieces)
+        file.flush()
+        sync_bytes(file.fileno())
+
+
+def _sync_folder(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        sync_names(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def _explained(backup: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno in _NO_ROOM:
+            raise StorageFullError(
+                f"the disk of {backup} has no room for the backup; make room, or give a folder on another disk"
+            ) from error
+        raise StorageError(
+            f"cannot use {error.filename or backup}: {error.strerror}; check the path, the disk and your permissions"
+        ) from error
+
+
+# Checking.
+
+
+def _check(copy: Path, source: Path) -> Checked:
+    """Reads all of `copy`, and replays it from its newest snapshot. Errors name `source`, where the files came from."""
+    with _history_at(copy / HISTORY_NAME, source / HISTORY_NAME) as (connection, history):
+        if connection is not None:
+            (verdict,) = connection.execute("PRAGMA integrity_check(1)").fetchone()
+            if verdict != "ok":
+                raise sqlite3.DatabaseError(" ".join(verdict.split()))
+    with StoredNode.open(copy) as node:
+        node.verify_snapshots()
+        _refuse_damaged(node, source)
+        assert node.identity is not None, "only a damaged log has none"
+        replay, snapshot_index = node.replay(), _snapshot_index(node)
+        _refuse_damaged(node, source)  # The replay may have skipped a snapshot.
+        state, checked = replay.state, None
+        if history is not None:
+            if history.last_index > replay.end_index:
+                raise DataFolderError(
+                    f"the history in {source} has entry {history.last_index}, but the log ends with entry "
+                    f"{replay.end_index}; start the node and let it catch up, or {_OTHER_NODE}"
+                )
+            entries = iter(replay)
+            while state.index < history.last_index:
+                next(entries)
+            if state.index == history.last_index and history.digest not in (b"", state.chain_digest):
+                raise DamagedLogError(
+                    f"the history in {source} belongs to another log; start the node, which builds it anew, or "
+                    f"{_OTHER_NODE}"
+                )
+            checked = CheckedHistory(history.complete_from, history.last_index, history.last_index < snapshot_index)
+        digest = replay.finish().chain_digest.hex()
+        return Checked(node.identity.cluster, node.identity.node_id, state.index, digest, snapshot_index, checked)
+
+
+@contextmanager
+def _history_at(path: Path, source: Path) -> Iterator[tuple[sqlite3.Connection | None, _HistoryState | None]]:
+    """A read transaction and how far the history is in it. Both are None without a file. Errors name `source`."""
+    if not path.exists():
+        yield None, None
+        return
+    try:
+        with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None)) as history:
+            history.execute("BEGIN")
+            row = history.execute("SELECT last_index, complete_from, digest FROM state").fetchone()
+            yield history, _HistoryState(*row or (0, 0, b""))
+    except sqlite3.OperationalError as error:
+        raise StorageError(f"cannot read {source}: {error}; check your permissions, and try again") from error
+    except sqlite3.DatabaseError as error:
+        raise DamagedLogError(f"{source} is damaged ({error}); {_OTHER_NODE}") from error
+
+
+def _snapshot_index(node: StoredNode) -> int:
+    return node.snapshots[-1].index if node.snapshots else 0
+
+
+def _refuse_damaged(node: StoredNode, source: Path) -> None:
+    if node.problems:
+        problem = node.problems[0].replace(str(node.folder / "_")[:-1], str(source / "_")[:-1])
+        raise DamagedLogError(f"{source} is damaged, so {_OTHER_NODE}: {problem}")
+
+
+def _refuse_diverged(folder: Path) -> None:
+    if (folder / EVIDENCE_NAME).exists():
+        raise StateDivergedError(
+            f"the state of this node differed from that of its peers ({folder / EVIDENCE_NAME} has the evidence); "
+            f"{_OTHER_NODE}"
+        )
+
+
+def _checksums(backup: Path) -> dict[str, Checksum]:
+    """Of all files but the manifest."""
+    found = {}
+    for path in sorted(backup.rglob("*")):
+        name = path.relative_to(backup).as_posix()
+        if name not in (MANIFEST_NAME, UNFINISHED_NAME) and not path.is_dir():
+            with path.open("rb") as file:
+                found[name] = Checksum(path.stat().st_size, hashlib.file_digest(file, "sha256").hexdigest())
+    return found
