@@ -44,6 +44,8 @@ JOIN_DEADLINE_S: Final = 60.0
 LOG_TAIL_LINES: Final = 12
 LISTENING_PORTS: Final = range(20_000, 32_000)
 """Below those that systems choose for outgoing connections: from 32768 on Linux, from 49152 elsewhere."""
+FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
+"""The cluster is new, so its founders need not listen for an older one."""
 
 ACME: Final = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
 
@@ -177,7 +179,11 @@ class LocalCluster:
 
     def run(self, node_id: str, *arguments: str) -> None:
         """Runs `raftbook ARGUMENTS…` as the process of this node, and returns at once."""
-        environment = {**_environment(), **self.node_environments.get(node_id, {})}
+        environment = {
+            **_environment(),
+            **FOUNDS_AT_ONCE,
+            **self.node_environments.get(node_id, {}),
+        }
         self._processes[node_id] = self._spawn(list(arguments), environment, self.log_path(node_id))
 
     async def join(self, replaced: str | None = None, *, via: str | None = None) -> str:

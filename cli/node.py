@@ -107,7 +107,12 @@ def join(
         if config.node(node.node_id).joins:
             where = ", where you have an admin key" if config.security.require_keys else ""
             told += f"\nGive it a vote{where}:\n  {promote}"
-        found = {"node": node.node_id, "url": url, "next": again, "promote": promote}
+        if service.cluster_id is not None:
+            told += (
+                "\nAdd this to [cluster] in the configuration of the founders, so that none founds another cluster "
+                f'after it has lost its disk:\n  id = "{service.cluster_id}"'
+            )
+        found = {"node": node.node_id, "url": url, "cluster_id": service.cluster_id, "next": again, "promote": promote}
         print_result(found, output, lambda _: told)
         return True
 
@@ -186,22 +191,25 @@ def recover(
 ) -> None:
     """Lets a stopped node continue the cluster alone, after the disks of a majority are lost.
 
-    The node gets the only vote and keeps its whole book. Without --accept-loss, nothing is changed, and you see up to
-    where it has the log.
+    The node gets the only vote and keeps its whole book. The cluster gets a new id, so nodes with old disks stay out.
+    The command is refused while a majority answers. Without --accept-loss, nothing is changed, and you see up to where
+    the node has the log.
     """
     from raftbook.node.repair import vote_alone
     from raftbook.node.runner import require_assertions
 
     require_assertions()
-    last_index = vote_alone(_loaded(config), node_id, data_dir, accept_loss=accept_loss)
+    last_index, cluster_id = vote_alone(_loaded(config), node_id, data_dir, accept_loss=accept_loss)
     if not accept_loss:
         raise WrongUsageError(
-            f"{node_id} has the log up to entry {last_index}. If it goes on alone, all later entries are lost, and no "
-            "other node may ever start from its old disk again. If you accept this, add --accept-loss"
+            f"{node_id} has the log up to entry {last_index}. If it goes on alone, all later entries are lost, and "
+            "every other node has to join again with an empty folder. If you accept this, add --accept-loss"
         )
     again = start_command(config, node_id, data_dir)
     told = (
-        f"{node_id} has the only vote, and the log up to entry {last_index}. Start it:\n  {again}\n"
+        f"{node_id} has the only vote, and the log up to entry {last_index}. The cluster has the new id "
+        f"{cluster_id}. Start the node:\n  {again}\n"
         "Then remove each lost node:\n  raftbook cluster remove-node ID"
     )
-    print_result({"node": node_id, "last_index": last_index, "next": again}, output, lambda _: told)
+    found = {"node": node_id, "last_index": last_index, "cluster_id": cluster_id, "next": again}
+    print_result(found, output, lambda _: told)

@@ -9,6 +9,7 @@
     │   ├── DataFolderError     the folder belongs to another node or cluster, or another process uses it
     │   └── DamagedLogError     bytes that were once durable are wrong; the node must be rebuilt from its peers
     ├── StateDivergedError      this node's state is not the majority's; it must be rebuilt from its peers
+    ├── LogConflictError        a peer's log contradicts this node's; the node stops, and keeps its own
     ├── NodeRemovedError        this node was removed from its cluster
     ├── LevelUnknownError       the exchange has a feature level that this release does not know
     ├── SnapshotError           a snapshot that is truncated, altered, or of another version
@@ -16,6 +17,7 @@
     ├── ProtocolError           a peer sent what the protocol does not allow; its connection is closed
     ├── BusyError               a bounded queue is full; nothing was taken, try again later
     ├── NotEnabledError         a command needs a feature level that the cluster does not have
+    ├── MajorityNeededError     a change of the cluster would cost its majority, or override one that works
     ├── InvalidCommandError     JSON that is no command; the message names the field and what is expected
     │   └── WrongSymbolError    a cancel or replace of an order that has another symbol than it says
     ├── InvalidKeyError         text that is no API key; the message never shows a secret
@@ -88,6 +90,12 @@ class StateDivergedError(RaftbookError):
     code = "state_diverged"
 
 
+class LogConflictError(RaftbookError):
+    """A peer has another log than this node, as only a mistake in operation can bring about. Either may be right."""
+
+    code = "log_conflict"
+
+
 class NodeRemovedError(RaftbookError):
     """The node was removed from its cluster, and has read so in the log."""
 
@@ -128,6 +136,12 @@ class NotEnabledError(RaftbookError):
     """A command needs a feature level that the cluster does not have yet. Nothing was taken."""
 
     code = "feature_not_enabled"
+
+
+class MajorityNeededError(RaftbookError):
+    """A change would leave the cluster without a working majority, or would override one. Nothing was done."""
+
+    code = "majority_needed"
 
 
 class InvalidCommandError(RaftbookError):

@@ -29,6 +29,8 @@ from raftbook.vocabulary.snapshot_rows import TradesRow, read_row
 from raftbook.vocabulary.types import MAX_INTEGER, EventKind
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from raftbook.vocabulary.commands import Entry
     from raftbook.vocabulary.execution import EntryResult
 
@@ -39,24 +41,41 @@ _DIGEST_BYTES: Final = 32
 _GENESIS: Final = bytes(_DIGEST_BYTES)
 _VERSION: Final = 2
 _VERSION_WITH_VOTERS: Final = 3
+_VERSION_WITH_ID: Final = 4
+_FIELD_COUNTS: Final = {_VERSION: 5, _VERSION_WITH_VOTERS: 6, _VERSION_WITH_ID: 7}
 
 
 class StateMachine:
     """`index` is the last index that was applied or passed over, `chain_digest` the digest chain at it (32 bytes).
 
-    `voters` is the newest list of voters up to there, None if the log had none. It changes nothing here, but belongs to
-    snapshots, since the log may begin after it.
+    `voters` is the newest list of voters up to there, and `cluster_id` the newest id; None if the log had none. They
+    change nothing here, but belong to snapshots, since the log may begin after them.
     """
 
-    __slots__ = ("_digest_indexes", "_digests", "_first_index", "_out", "chain_digest", "exchange", "index", "voters")
+    __slots__ = (
+        "_digest_indexes",
+        "_digests",
+        "_first_index",
+        "_out",
+        "chain_digest",
+        "cluster_id",
+        "exchange",
+        "index",
+        "voters",
+    )
 
     def __init__(self) -> None:
         self.exchange = Exchange()
         self.index = 0
         self.chain_digest = _GENESIS
         self.voters: tuple[str, ...] | None = None
+        self.cluster_id: str | None = None
         self._out = BytesWriter()
         self._start_digests()
+
+    @property
+    def watermarks(self) -> Mapping[str, int]:
+        return self.exchange.watermarks
 
     def _start_digests(self) -> None:
         """Forget all digests but the latest. `_first_index` is the lowest index that `digest_at` can answer."""
@@ -78,12 +97,14 @@ class StateMachine:
         assert index > self.index, f"entry {index} after index {self.index}"
         return self._extend_chain(self.exchange.execute_entry(index, entry))
 
-    def advance(self, index: int, voters: tuple[str, ...] | None = None) -> None:
-        """Skip the indexes up to `index`, which have no commands. The last may be a list of voters. O(1)."""
+    def advance(self, index: int, voters: tuple[str, ...] | None = None, cluster_id: str | None = None) -> None:
+        """Skip the indexes up to `index`, which have no commands. The last may hold voters or an id. O(1)."""
         assert index >= self.index, f"advance to {index} after index {self.index}"
         self.index = index
         if voters is not None:
             self.voters = voters
+        if cluster_id is not None:
+            self.cluster_id = cluster_id
 
     def _extend_chain(self, result: EntryResult) -> EntryResult:
         out, index = self._out, result.log_index
@@ -144,23 +165,29 @@ class StateMachine:
             for symbol in sorted(books)
             if books[symbol].trades
         ]
-        version = _VERSION if self.voters is None else _VERSION_WITH_VOTERS
-        voters = [] if self.voters is None else [[*self.voters]]
-        return encode_snapshot([version, self.index, self.chain_digest, trades, self.exchange.to_snapshot(), *voters])
+        version = _VERSION_WITH_ID if self.cluster_id else _VERSION_WITH_VOTERS if self.voters else _VERSION
+        voters = None if self.voters is None else [*self.voters]
+        fields = [version, self.index, self.chain_digest, trades, self.exchange.to_snapshot(), voters, self.cluster_id]
+        return encode_snapshot(fields[: _FIELD_COUNTS[version]])
 
     @classmethod
     def from_snapshot(cls, raw: bytes) -> StateMachine:
         """Raises SnapshotError if the snapshot is truncated, altered, of another version, or contradicts itself."""
         fields = decode_snapshot(raw)
-        if type(fields) is not list or (fields[:1], len(fields)) not in (([_VERSION], 5), ([_VERSION_WITH_VOTERS], 6)):
+        if type(fields) is not list or (*fields[:1], len(fields)) not in [*_FIELD_COUNTS.items()]:
             raise SnapshotError("the content of the snapshot has a version that this release cannot read")
-        _, index, chain_digest, trades, exchange, *lists = fields
+        padded: list[object] = [*fields, None, None]
+        version, index, chain_digest, trades, exchange, voters, cluster_id, *_ = padded
         if type(index) is not int or not 0 <= index <= MAX_INTEGER:
             raise SnapshotError("the log index of the snapshot is out of range")
         if type(chain_digest) is not bytes or len(chain_digest) != _DIGEST_BYTES:
             raise SnapshotError(f"the chain digest of the snapshot does not have {_DIGEST_BYTES} bytes")
         machine = cls()
-        for voters in lists:
+        if version == _VERSION_WITH_ID:
+            if type(cluster_id) is not str or not cluster_id:
+                raise SnapshotError("the id of the cluster in the snapshot is not valid")
+            machine.cluster_id = cluster_id
+        if version == _VERSION_WITH_VOTERS or voters is not None:
             if type(voters) is not list or not voters or any(type(voter) is not str for voter in voters):
                 raise SnapshotError("the voters in the snapshot are not a list of ids")
             machine.voters = tuple(voters)

@@ -10,6 +10,7 @@ from starlette.responses import Response
 from raftbook.errors import (
     BusyError,
     InvalidCommandError,
+    MajorityNeededError,
     NoQuorumError,
     NotEnabledError,
     NotHeldError,
@@ -32,6 +33,7 @@ _STATUS_OF_ERROR: Final[dict[type[RaftbookError], int]] = {
     InvalidCommandError: 400,
     WrongSymbolError: 409,
     NotEnabledError: 409,
+    MajorityNeededError: 409,
     NotHeldError: 404,
     BusyError: 429,
     StorageFullError: 507,

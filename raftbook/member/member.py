@@ -20,26 +20,35 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from raftbook.errors import BusyError, NodeRemovedError, NotEnabledError, StateDivergedError
+from raftbook.errors import BusyError, MajorityNeededError, NodeRemovedError, NotEnabledError, StateDivergedError
 from raftbook.intake import Intake, IntakeLimits
 from raftbook.member.clocks import Clocks
+from raftbook.member.cluster_identity import ClusterIdentity
 from raftbook.member.digest_comparison import Claim, Difference, DigestComparison
 from raftbook.member.gossip import Gossip
 from raftbook.member.releases import BEFORE_LEVELS, check_level, why_not
 from raftbook.member.replica import Replica, ReplicaObserver
 from raftbook.member.room import Room
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.membership import Step, next_step
+from raftbook.replication.binding import ID_LEVEL, new_cluster_id
+from raftbook.replication.guard import log_conflict
+from raftbook.replication.membership import Step, is_majority, next_step
 from raftbook.replication.messages import (
+    CLUSTER_ID_VERSION,
     RELEASE_VERSION,
     WALL_CLOCK_VERSION,
+    AppendEntries,
+    Binding,
+    ClusterNotice,
     Hello,
     IntakeDelta,
+    LogReminder,
     Message,
     NodeReport,
     PeerTransport,
     RawRunMessage,
     Release,
+    SnapshotChunk,
     WallClock,
 )
 from raftbook.replication.ordered_log import LogStatus, RaftSettings, StateReplica
@@ -92,7 +101,7 @@ class MemberSettings(NamedTuple):
 
     With less than `storage_margin_bytes` free on its disk a member is full (see room.py).
 
-    `release` is what it runs.
+    `release` is what it runs. With a `cluster_id`, it belongs to that cluster, and never founds one.
     """
 
     raft: RaftSettings = RaftSettings()
@@ -106,6 +115,7 @@ class MemberSettings(NamedTuple):
     retain_log_bytes: int = 32 * 1024 * 1024
     storage_margin_bytes: int = DEFAULT_MARGIN_BYTES
     release: Release = Release("simulated", NEWEST_LEVEL)
+    cluster_id: str | None = None
 
 
 class HeardReport(NamedTuple):
@@ -143,6 +153,12 @@ class Member:
         self._clock = clock
         self._wall_clock_ns = wall_clock_ns
         self._settings = settings
+        self._random = random_source
+        self.identity = ClusterIdentity(node_id, folder, transport, settings.cluster_id)
+        self._founding_index = 0
+        """Of the entry with which this leader has founded the cluster, or has given it its id."""
+        self.reminded_by: str | None = None
+        """The peer that has shown this member that its folder is an old copy."""
         self.intake = Intake(folder.origin, settings.intake)
         self._replica = Replica(folder.state, self.intake, observer)
         self._gossip = Gossip(self.intake)
@@ -167,6 +183,7 @@ class Member:
             wal=folder.wal,
             snapshots=folder.snapshots,
             is_voter=folder.is_voter,
+            may_found=self.identity.is_fresh,
             transport=transport,
             replica=wrap_replica(self._replica),
             clock=clock,
@@ -217,7 +234,7 @@ class Member:
     def is_ready(self) -> bool:
         """There is a leader, and this member has applied what it had committed a moment ago."""
         if self.raft.leads:
-            return self.raft.ready_to_propose
+            return self.raft.ready_to_propose and not self._is_founding
         committed_index = self._leaders_commit_index
         return committed_index is not None and self.raft.applied_index + READY_LAG_ENTRIES >= committed_index
 
@@ -272,6 +289,7 @@ class Member:
             BusyError: the intake is full, or the log is empty, and so the feature level unknown; nothing was taken.
             StorageFullError: the disk is, or those of so many others that nothing can be ordered; nothing was taken.
             NotEnabledError: a command needs another feature level; nothing was taken.
+            MajorityNeededError: a command removes a node that the cluster needs; nothing was taken.
         """
         return self.submit_encoded(self.encoded(commands))
 
@@ -301,6 +319,27 @@ class Member:
                 raise NotEnabledError(reason)
         if isinstance(command, _OF_NODES) and self._lacks_founders:
             raise BusyError("the leader has yet to enter the configured nodes into the log; try again", REPORT_S)
+        if isinstance(command, RemoveNode):
+            self._check_removal(command.node_id)
+
+    def _check_removal(self, node_id: str) -> None:
+        """Raises MajorityNeededError if the voters that stay could not go on without this one."""
+        reports = {peer: self.heard[peer].report for peer in self._transport.connected if peer in self.heard}
+        reports[self._node_id] = self.own_report()
+        working = [node for node, report in reports.items() if report.role != "learner" and not report.storage_full]
+        staying = tuple(
+            [
+                node.node_id
+                for node in self.state.exchange.nodes.values()
+                if node.is_voter and node.node_id != node_id and node.node_id in (*self.raft.voters, *working)
+            ]
+        )
+        if staying and node_id in self.raft.voters and node_id in working and not is_majority(staying, working):
+            idle = " and ".join([node for node in staying if node not in working])
+            raise MajorityNeededError(
+                f"without {node_id}, the cluster would have no working majority: {idle} cannot vote now, as far as "
+                f"{self._node_id} knows; first bring back or remove {idle}"
+            )
 
     def submit_encoded(self, commands: Sequence[tuple[str, bytes]]) -> int:
         """See `submit`."""
@@ -308,6 +347,9 @@ class Member:
         return self.intake.submit(commands)
 
     def connected(self, peer: str, hello: Hello) -> None:
+        self.identity.connected(peer, hello)
+        if peer in self.heard and hello.protocol_version >= CLUSTER_ID_VERSION:
+            self._transport.send(peer, LogReminder(self.heard[peer].report.commit_index))
         self._gossip.connected(peer)
         if hello.protocol_version < WALL_CLOCK_VERSION:
             self._without_clock.add(peer)
@@ -325,6 +367,7 @@ class Member:
             self._transport.send(peer, self.own_report())
 
     def disconnected(self, peer: str) -> None:
+        self.identity.disconnected(peer)
         self._gossip.disconnected(peer)
         self._digests.forget(peer)
         self.raft.disconnected(peer)
@@ -332,10 +375,14 @@ class Member:
     def received(self, peer: str, message: Message) -> None:
         """Raises:
         ProtocolError: the peer breaks the protocol; the connection is to be closed, nothing else happened.
+        LogConflictError: the peer has another log.
         StateDivergedError: see `report`.
         """
+        self.identity.check(peer)
         # By the very type: the messages have a metaclass for which `isinstance` asks around.
         if type(message) is NodeReport:
+            if message.role not in ("observer", "learner") or message.last_index > self._folder.journal.last_index:
+                self.check_known(peer)
             self.heard[peer] = HeardReport(message, self._clock())
             self.room.told(peer, storage_full=message.storage_full, is_voter=message.role != "learner")
             if message.storage_full:
@@ -351,8 +398,24 @@ class Member:
         elif type(message) is IntakeDelta:
             for run in message.runs:
                 self.intake.merge(RawRun(run.origin, run.first_sequence, run.raw_commands))
-        else:
+        elif type(message) is ClusterNotice:
+            self.identity.told(peer, message)
+            self.identity.check(peer)
+        elif type(message) is LogReminder:
+            if self.raft.reminded(message.commit_index):
+                self.reminded_by = peer
+        elif type(message) not in (AppendEntries, SnapshotChunk) or self.identity.may_follow(peer):
             self.raft.received(peer, message)
+
+    def check_known(self, peer: str) -> None:
+        """`peer` has a vote, or a log that it cannot have got here. Raises LogConflictError if that cannot be.
+
+        A member that votes alone knows every node of its cluster. Otherwise it has lost its disk or runs from an old
+        copy, and leads a second cluster.
+        """
+        nodes = self.state.exchange.nodes
+        if len(self.raft.voters) == 1 and self.raft.ready_to_propose and nodes and peer not in nodes:
+            raise log_conflict(f"{self._node_id} has the only vote, but has never heard of {peer}, which has a log")
 
     def step(self) -> bool:
         """Do what is due; True if there is more to do at once.
@@ -365,6 +428,8 @@ class Member:
             # So the next entry and the notice that the last one is committed leave in one write.
             self._order_submissions()
         self.raft.tick()
+        if self._folder.binding is None and (cluster_id := self.state.cluster_id) is not None:
+            self.identity.bind(Binding(cluster_id, self.state.index))
         if self.raft.leads:
             self._order_submissions()
         elif len(self.intake):
@@ -406,6 +471,7 @@ class Member:
         """
         self._transport.send_many(self._transport.connected, self.own_report())
         self._tell_wall_clock(self._transport.connected)
+        self._folder.wal.record_commit()
         self._compare_digests()
         self._check_membership()
         self._change_voters()
@@ -430,6 +496,10 @@ class Member:
         if self._may_propose:
             if self._sequencer.begin(self.raft.term, self.state.exchange.watermarks, self.intake.origin):
                 self._found_cluster()
+            if self._is_founding:
+                # No command is confirmed before a majority knows the id.
+                self._propose_cluster_id()
+                return
             # What comes while the disk is busy could not be committed any sooner: it waits, and shares few entries.
             while not self._folder.wal.is_writing and (runs := self._sequencer.pack(self.intake, self.raft.in_flight)):
                 self.raft.propose(encode_entry(self._agreed_clock_ns(), runs))
@@ -451,6 +521,7 @@ class Member:
         Not through the intake, where orders may wait already. Should its entry be lost, the next leader finds the
         state as empty as this one did; the dots are the same, so they are executed once.
         """
+        self._founding_index = 0
         if self.state.exchange.watermarks:
             return
         settings, newest = self._settings, self._settings.release.feature_level
@@ -458,7 +529,20 @@ class Member:
         if settings.founders and why_not(newest, self.releases, self.releases) is None:
             commands = (encode_command(RaiseLevel(newest)), *settings.founders, *commands)
         if commands:
-            self._propose_configuration(commands)
+            self._founding_index = self._propose_configuration(commands)
+
+    @property
+    def _is_founding(self) -> bool:
+        """Of a leader: the log lacks the first entries of the cluster, or its id."""
+        state = self.state
+        lacks_id = state.cluster_id is None or state.cluster_id != self.identity.cluster_id
+        return state.index < self._founding_index or (lacks_id and state.exchange.feature_level >= ID_LEVEL)
+
+    def _propose_cluster_id(self) -> None:
+        """A recovered cluster has its id already."""
+        if self.state.index >= self._founding_index:
+            cluster_id = self.identity.cluster_id or self.state.cluster_id or new_cluster_id(self._random)
+            self._founding_index = self.raft.propose_cluster_id(cluster_id)
 
     @property
     def _lacks_founders(self) -> bool:
@@ -466,10 +550,10 @@ class Member:
         exchange = self.state.exchange
         return bool(self._settings.founders) and exchange.feature_level > 1 and not exchange.nodes
 
-    def _propose_configuration(self, commands: tuple[bytes, ...]) -> None:
+    def _propose_configuration(self, commands: tuple[bytes, ...]) -> int:
         first_sequence = self.state.exchange.watermarks.get(CONFIGURATION_ORIGIN, 0) + 1
         run = RawRun(CONFIGURATION_ORIGIN, first_sequence, commands)
-        self.raft.propose(encode_entry(self._agreed_clock_ns(), [run]))
+        return self.raft.propose(encode_entry(self._agreed_clock_ns(), [run]))
 
     def _help_learners(self) -> None:
         reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]

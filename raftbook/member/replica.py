@@ -55,8 +55,8 @@ class Replica:
         self._observer.executed(result, watermarks)
         self._observer.applied(index)
 
-    def advance(self, index: int, voters: Voters | None) -> None:
-        self.state.advance(index, voters)
+    def advance(self, index: int, voters: Voters | None, cluster_id: str | None) -> None:
+        self.state.advance(index, voters, cluster_id)
         self._observer.applied(index)
 
     def decode(self, body: bytes) -> StateMachine:

@@ -11,8 +11,11 @@ import msgspec
 
 from raftbook.errors import SnapshotError, StateDivergedError
 from raftbook.member.digest_comparison import Difference
+from raftbook.replication.binding import decode_binding, encode_binding, successor_of
 from raftbook.replication.disk import Disk, Durability, FileDisk
 from raftbook.replication.journal import Journal
+from raftbook.replication.membership import Voters, encode_voters
+from raftbook.replication.messages import Binding
 from raftbook.replication.snapshot_store import SnapshotStore
 from raftbook.replication.write_ahead_log import SEGMENT_SIZE_BYTES, Identity, WriteAheadLog
 from raftbook.state_machine import StateMachine
@@ -54,6 +57,8 @@ class StorageFolder:
         self.wal, recovered = WriteAheadLog.open(disk, identity, segment_size_bytes=segment_size_bytes)
         self.snapshots = SnapshotStore(disk, identity)
         self.is_voter = recovered.voter
+        self.binding = decode_binding(recovered.binding)
+        """The cluster to which this folder belongs, once its id is known."""
         info = self.snapshots.latest(recovered.base_index)
         if info is None:
             self.state = StateMachine()
@@ -79,6 +84,27 @@ class StorageFolder:
         disk = FileDisk(folder, durability)
         disk.lock()
         return cls(disk, cluster, node_id, time.time_ns())
+
+    def bind(self, binding: Binding) -> None:
+        """It goes to the disk with the next batch of the log."""
+        self.binding = binding
+        self.wal.bind(encode_binding(binding))
+
+    def begin_anew(self, cluster_id: str, voters: Voters) -> None:
+        """Make the whole log the beginning of another cluster, in which `voters` vote. For a node that does not run.
+
+        It is on the disk when this returns. If a crash keeps only a part, the old cluster keeps this node out.
+        """
+        journal, index = self.journal, self.journal.last_index + 1
+        self.bind(successor_of(self.binding, cluster_id, index))
+        # In a term of its own, so that no lost disk holds another entry of this index and term.
+        journal.record_vote(journal.term + 1, None)
+        journal.add(encode_voters(voters), index, journal.term)
+        journal.committed(index)
+        batch = self.wal.take_batch()
+        assert batch is not None
+        self.wal.write_batch(batch)
+        self.wal.mark_durable(batch)
 
     def keep_evidence(self, message: str, differences: Sequence[Difference], state: StateMachine) -> None:
         """Write down that and how the state differs from the peers'. From then on the folder opens no more.

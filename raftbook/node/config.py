@@ -18,6 +18,7 @@ from msgspec import Meta, Struct
 
 from raftbook.errors import ConfigError
 from raftbook.node.toml_tables import shortened
+from raftbook.replication.messages import CLUSTER_ID_PATTERN
 from raftbook.security.tls import TlsFiles
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, AddNode, Command, CreateKey, Deposit
 
@@ -45,7 +46,11 @@ class Address(NamedTuple):
 
 
 class ClusterConfig(Struct, frozen=True, kw_only=True):
-    """`data_dir` is relative to the folder in which you start the node. Each node uses a subfolder with its id."""
+    """`data_dir` is relative to the folder in which you start the node. Each node uses a subfolder with its id.
+
+    A cluster gets a random `id` when it is founded, and `raftbook cluster status` shows it. Write it here then: a node
+    with an `id` belongs to that cluster alone, and never founds a new one, even if its folder is empty.
+    """
 
     name: Annotated[
         str,
@@ -57,6 +62,10 @@ class ClusterConfig(Struct, frozen=True, kw_only=True):
     ]
     data_dir: Annotated[str, Meta(min_length=1, max_length=1024)] = "data"
     durability: Durability = Durability.FSYNC
+    id: Annotated[
+        Annotated[str, Meta(pattern=CLUSTER_ID_PATTERN)] | None,
+        Meta(description="32 hexadecimal digits in lower case", examples=["5f1c0a9e7b3d4c268e90a1b2c3d4e5f6"]),
+    ] = None
 
 
 class NodeConfig(Struct, frozen=True, kw_only=True):
@@ -194,12 +203,16 @@ class RaftConfig(Struct, frozen=True, kw_only=True):
     The leader sends a heartbeat every `heartbeat_s`. A follower that hears nothing from the leader for a random time
     between `election_timeout_min_s` and `election_timeout_max_s` starts an election. A leader that hears nothing from a
     majority for `fallback_timeout_s` steps down.
+
+    A node with an empty folder listens for `founding_wait_s` before it founds a cluster. If it has only lost its disk,
+    the other nodes find it in that time. Lower it only for clusters that you throw away.
     """
 
     heartbeat_s: Annotated[float, Meta(ge=0.005, le=10)] = 0.05
     election_timeout_min_s: Annotated[float, Meta(ge=0.02, le=60)] = 0.4
     election_timeout_max_s: Annotated[float, Meta(ge=0.02, le=120)] = 0.8
     fallback_timeout_s: Annotated[float, Meta(ge=0.02, le=300)] = 1.5
+    founding_wait_s: Annotated[float, Meta(ge=0, le=600)] = 2.0
 
 
 class SecurityConfig(Struct, frozen=True, kw_only=True):

@@ -164,7 +164,7 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
 
 def check_founding_admin(config: Config, node_id: str) -> None:
     """Before a founder starts: where keys are required, somebody must have one with which to make the others."""
-    founds = not config.node(node_id).joins
+    founds = not config.node(node_id).joins and config.cluster.id is None
     if founds and config.security.require_keys and not any(key.role is Role.ADMIN for key in config.keys):
         raise ConfigError(
             "[security] require_keys is true, but no [[keys]] table has the role admin, so nobody could "

@@ -1,7 +1,9 @@
 """Which nodes belong to the cluster: those that the log names. Before it names any, those of the configuration.
 
-After a restart, a node applies its log only when there is a leader. Until then it uses the nodes that it knew last. Its
-configuration need not name those that it needs for a majority.
+After a restart, a node needs some time or a leader to apply its log. Until then it uses the nodes that it knew last.
+Its configuration need not name those that it needs for a majority.
+
+A node is dialled at its address in the log, and at that in the configuration: all machines may have moved at once.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ import msgspec
 from raftbook.errors import ConfigError, StorageFullError
 from raftbook.node.config import Address, Config, parse_address
 from raftbook.replication.disk import Disk
+from raftbook.replication.messages import Binding
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.records import NodeRecord
 
 FILE_NAME: Final = "nodes.json"
@@ -30,10 +34,13 @@ class KnownNodes(NamedTuple):
     ids: frozenset[str]
     members: tuple[NodeRecord, ...]
     api_addresses: tuple[str, ...]
-    peers: Mapping[str, Address]
+    peers: Mapping[str, tuple[Address, ...]]
+    cluster_id: str | None = None
 
 
-def known_nodes(config: Config, node_id: str, table: Mapping[str, NodeRecord]) -> KnownNodes:
+def known_nodes(
+    config: Config, node_id: str, table: Mapping[str, NodeRecord], binding: Binding | None = None
+) -> KnownNodes:
     """`table` is the one of the exchange, and `node_id` this node. O(nodes)."""
     records = table or {
         node.id: NodeRecord(node.id, node.peer_address, node.api_address, is_voter=not node.joins, added_at=0)
@@ -41,22 +48,36 @@ def known_nodes(config: Config, node_id: str, table: Mapping[str, NodeRecord]) -
     }
     members = tuple(record for record in records.values() if record.removed_at is None)
     votes = any(record.is_voter for record in members if record.node_id == node_id)
+    configured = {node.id: node.peer for node in config.nodes}
+    # What the log says of the time before a recovery is about another cluster, which may still run.
+    recovered_at = binding.since_index if binding is not None and binding.is_recovered else -1
+
+    def addresses_of(record: NodeRecord) -> tuple[Address, ...]:
+        logged = _address_of(record.peer_address) if record.added_at > recovered_at else None
+        return tuple(dict.fromkeys(filter(None, (logged, configured.get(record.node_id)))))
+
     return KnownNodes(
         frozenset(records),
         members,
         tuple(record.api_address for record in members),
         {
-            record.node_id: address
+            record.node_id: addresses_of(record)
             for record in members
-            if record.node_id != node_id
-            and (votes or record.is_voter)
-            and (address := _address_of(record.peer_address)) is not None
+            if record.node_id != node_id and (votes or record.is_voter)
         },
+        None if binding is None else binding.cluster_id,
     )
 
 
+def founders_of(config: Config, table: Mapping[str, NodeRecord]) -> tuple[str, ...]:
+    """Those that vote until the log has a list of voters. Once the log names them, no configuration changes that."""
+    first = min((record.added_at for record in table.values()), default=0)
+    named = tuple(record.node_id for record in table.values() if record.added_at == first)
+    return named or tuple(node.id for node in config.founders)
+
+
 def _address_of(text: str) -> Address | None:
-    """None if nothing can listen there: the log may hold a port above 65535. Such a node can only be removed."""
+    """None if nothing can listen there: the log may hold a port above 65535."""
     try:
         return parse_address(text)
     except ConfigError:
@@ -77,6 +98,10 @@ class KeptNodes(NamedTuple):
         except msgspec.DecodeError:
             return cls()
         return cls(log_index, {node.node_id: node for node in nodes})
+
+    def newest(self, state: StateMachine) -> Mapping[str, NodeRecord]:
+        """These nodes, or those of the state if it has come as far."""
+        return state.exchange.nodes if state.index >= self.log_index else self.nodes
 
     def write(self, disk: Disk) -> None:
         """Replaces the file. On a full disk, the old one stays."""

@@ -3,21 +3,34 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from itertools import compress
 from pathlib import Path
+from random import SystemRandom
+from typing import NamedTuple
 
 from raftbook.errors import (
     ConfigError,
     DamagedLogError,
     DataFolderError,
+    MajorityNeededError,
     SnapshotError,
     StateDivergedError,
     StorageError,
 )
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.config import Config
+from raftbook.node.config import Address, Config
+from raftbook.node.known_nodes import KeptNodes, founders_of, known_nodes
+from raftbook.replication.binding import new_cluster_id, why_apart
 from raftbook.replication.disk import FileDisk
-from raftbook.replication.membership import encode_voters
+from raftbook.replication.inquiry import inquire
+from raftbook.replication.log_segments import Identity
+from raftbook.replication.membership import is_majority
+from raftbook.replication.messages import Binding, ClusterNotice
+from raftbook.security.tls import NodeTls
+from raftbook.vocabulary.records import NodeRecord
 
 
 def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime | None = None) -> Path:
@@ -68,14 +81,22 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     return aside
 
 
-def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_loss: bool) -> int:
-    """Make a stopped node the only voter of its cluster. Returns the index of the last entry that it has.
+class Recovered(NamedTuple):
+    """`last_index` is the last entry that the node had. `cluster_id` is None if nothing was changed."""
+
+    last_index: int
+    cluster_id: str | None
+
+
+def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_loss: bool) -> Recovered:
+    """Make a stopped node the only voter of a cluster with a new id.
 
     Without `accept_loss`, only check that this is possible.
 
     Raises:
         DataFolderError: there is no such folder, the node is running, or it has never caught up with its cluster.
         DamagedLogError, SnapshotError, StateDivergedError: its files cannot be trusted.
+        MajorityNeededError: the cluster can go on without it.
     """
     folder = config.node_folder(node_id, data_dir)
     if not folder.is_dir():
@@ -87,19 +108,60 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
         if not storage.is_voter:
             raise DataFolderError(
                 f"{node_id} was still catching up when it stopped, so much of the book may be missing in {folder}; "
-                "recover another node, or a backup"
+                "recover another node, or restore a backup"
             )
-        journal, wal = storage.journal, storage.wal
-        last_index = journal.last_index
+        _check_majority_is_lost(config, node_id, storage)
+        last_index, cluster_id = storage.journal.last_index, None
         if accept_loss:
-            # In a term of its own, so that no lost disk holds another entry of this index and term.
-            journal.record_vote(journal.term + 1, node_id)
-            journal.add(encode_voters((node_id,)), last_index + 1, journal.term)
-            batch = wal.take_batch()
-            assert batch is not None
-            wal.write_batch(batch)
+            cluster_id = new_cluster_id(SystemRandom())
+            storage.begin_anew(cluster_id, (node_id,))
     except (DamagedLogError, SnapshotError, StateDivergedError) as error:
         raise type(error)(f"{error}. If most of its peers are lost, recover another node, or a backup") from error
     finally:
         disk.close()
-    return last_index
+    return Recovered(last_index, cluster_id)
+
+
+def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder) -> None:
+    table = KeptNodes.read(storage.disk).newest(storage.state)
+    voters = storage.journal.newest_list.voters or founders_of(config, table)
+    running = running_members(config, node_id, table, storage.binding)
+    # The log may be too old to know who votes now.
+    for electorate in (voters, tuple(record.node_id for record in table.values() if record.is_voter)):
+        if any(node in electorate for node in running) and is_majority(electorate, {*running, node_id}):
+            where = " and ".join(f"{node} at {host}:{port}" for node, (host, port) in running.items())
+            raise MajorityNeededError(
+                f"the cluster has not lost its majority, since these nodes answer and have their logs: {where}. So "
+                f"nothing was changed. Start {node_id} as it is. If the logs of the others are of no use, stop them "
+                "first. To practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
+            )
+
+
+def running_members(
+    config: Config, node_id: str, table: Mapping[str, NodeRecord], binding: Binding | None
+) -> dict[str, Address]:
+    """The other nodes that answer, have a log, and may belong to the cluster of `binding`. Takes a few seconds.
+
+    They are asked at their addresses in `table` and in the configuration. Raises CertificateError without TLS files.
+    """
+    files = config.security.tls_files(node_id)
+    tls = None
+    if files is not None:
+        tls = NodeTls.load(files, node_id, hosts=[], require_client_certificates=False, now=datetime.now(UTC))
+    asker = Identity(config.cluster.name, node_id)
+    peers = known_nodes(config, node_id, table, binding).peers
+    places = [(peer, address) for peer, addresses in peers.items() for address in addresses]
+
+    def is_member(place: tuple[str, Address]) -> bool:
+        greeting = inquire(asker, *place, None if tls is None else tls.dialling_peers)
+        if greeting is None or greeting.hello is None:
+            return greeting is not None  # A node that refuses to tell may be one.
+        if greeting.hello.fresh or greeting.hello.node_id != place[0]:
+            return False
+        notice = greeting.notice
+        if notice.binding is not None and not notice.commit_index:
+            return False  # It knows the id from its configuration alone.
+        return why_apart(node_id, ClusterNotice(binding), place[0], notice) is None
+
+    with ThreadPoolExecutor(max(1, len(places))) as pool:
+        return dict(compress(places, pool.map(is_member, places)))

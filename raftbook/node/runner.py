@@ -197,15 +197,15 @@ async def _serve(
         api_listener.listen(LISTEN_BACKLOG)
     except OSError as error:
         raise ListenAddress.for_clients(node_id, node.api).failure(error) from error
-    random_source = random.Random(folder.start)  # noqa: S311 (election timeouts are no secrets)
-    service = NodeService(config, node_id, folder, on_failure=halt, random_source=random_source)
+    service = NodeService(config, node_id, folder, on_failure=halt, random_source=random.SystemRandom())
     transport = TcpPeerTransport(
         node_id=node_id,
         cluster=config.cluster.name,
         start=folder.start,
         listen_address=node.peer,
         peers={other.id: other.peer for other in config.founders if other.id != node_id},
-        fresh=lambda: folder.journal.last_index == 0,
+        fresh=service.is_fresh,
+        notice=service.notice,
         on_connected=service.on_connected,
         on_disconnected=service.on_disconnected,
         on_message=service.on_message,
@@ -230,6 +230,7 @@ async def _serve(
     _log.info(
         "node started",
         cluster=config.cluster.name,
+        cluster_id=service.cluster_id,
         peer_address=node.peer_address,
         api_address=node.api_address,
         tls=tls is not None,

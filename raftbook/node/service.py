@@ -11,6 +11,7 @@ milliseconds (pulse.py).
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,13 +24,15 @@ from structlog import get_logger
 
 from raftbook import __version__
 from raftbook.errors import (
-    DataFolderError,
+    BusyError,
+    LogConflictError,
     NoQuorumError,
     NotHeldError,
     NotReadyError,
     RaftbookError,
     StateDivergedError,
     StorageError,
+    StorageFullError,
 )
 from raftbook.feed import Feed
 from raftbook.history.messages import Settings as HistorySettings
@@ -53,7 +56,7 @@ from raftbook.node.forked_child import computed_by_child
 from raftbook.node.freshness import LEAST_STALE_AFTER_S, Freshness, latest_confirmation
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.node.history_supply import HistorySupply
-from raftbook.node.known_nodes import KeptNodes, KnownNodes, known_nodes
+from raftbook.node.known_nodes import KeptNodes, KnownNodes, founders_of, known_nodes
 from raftbook.node.log_writer import LogWriter
 from raftbook.node.measurements import Measurements, NodeFigures
 from raftbook.node.publisher import Publisher, Report
@@ -63,9 +66,11 @@ from raftbook.node.status import NodeStatus, PeerStatus, peer_status
 from raftbook.replication.membership import is_majority
 from raftbook.replication.messages import (
     AppendReply,
+    ClusterNotice,
     Hello,
     HistoryPage,
     HistoryRequest,
+    LogReminder,
     Message,
     Release,
     SnapshotChunk,
@@ -92,6 +97,7 @@ REPORTS_A_MEASUREMENT: Final = 4
 REPORTS_UNTIL_ADDED: Final = 20
 """If a node has heard nothing of its cluster by its report of this number, after 5 s, it says what may help."""
 STATE_DIGEST_TIMEOUT_S: Final = 60.0
+TELL_ADDRESSES_AGAIN_S: Final = 5.0
 ENCODED_AT_ONCE: Final = 500
 """Of the commands of a large request: others have their turn after each 2 ms."""
 FIND_LEADER_S: Final = 2.0
@@ -139,7 +145,10 @@ class NodeService:
         self._leadership_log = LeadershipLog(node_id)
         self._clock_log = ClockLog()
         self._started_at = float("inf")
+        self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else config.raft.founding_wait_s)
         self._has_joined = False
+        self._tells_addresses_at = 0.0
+        """When this node next makes sure that the log has its addresses. It does so once after each start."""
         self._told_differences: set[Difference] = set()
         self._step_scheduled = False
         self._waking: asyncio.TimerHandle | None = None
@@ -167,7 +176,7 @@ class NodeService:
         self._transport = transport
         self._member = Member(
             node_id=self.node_id,
-            members=tuple(node.id for node in self.config.founders),
+            members=founders_of(self.config, self._kept_nodes.newest(self._folder.state)),
             folder=self._folder,
             transport=transport,
             observer=self,
@@ -238,6 +247,7 @@ class NodeService:
         self._pulse.stop()
         self._snapshots.stop()
         await self.history.stop()
+        self._folder.wal.record_commit()
         await self._writer.close()
 
     # What the gateway asks for.
@@ -251,11 +261,33 @@ class NodeService:
     @property
     def nodes(self) -> KnownNodes:
         """The nodes of the cluster. The same object as long as nothing changes."""
-        state, kept = self._member.state, self._kept_nodes
-        table = state.exchange.nodes if state.index >= kept.log_index else kept.nodes
-        if table is not self._table:
-            self._table, self._nodes = table, known_nodes(self.config, self.node_id, table)
+        table = self._kept_nodes.newest(self._member.state)
+        if table is not self._table or self._nodes.cluster_id != self.cluster_id:
+            self._table, self._nodes = table, known_nodes(self.config, self.node_id, table, self._folder.binding)
         return self._nodes
+
+    @property
+    def cluster_id(self) -> str | None:
+        """None until this node has learned it. A cluster has none below the feature level that brings it."""
+        return self._member.identity.cluster_id
+
+    @property
+    def foreign_nodes(self) -> Mapping[str, str]:
+        """The nodes of other clusters of this name that this one has met lately, each with a sentence that says so."""
+        return self._transport.foreign
+
+    @property
+    def voters(self) -> tuple[str, ...]:
+        """The newest list of voters that this node knows to be committed."""
+        return self._member.raft.committed_voters
+
+    def is_fresh(self) -> bool:
+        """For the handshake with a peer."""
+        return self._member.identity.is_fresh
+
+    def notice(self) -> ClusterNotice:
+        """For the handshake with a peer."""
+        return self._member.identity.notice
 
     @property
     def feature_level(self) -> int:
@@ -313,7 +345,7 @@ class NodeService:
         """
         deadline = self._clock() + timeout_s
         while not self.has_joined:
-            has_looked = self._clock() - self._started_at >= FIND_LEADER_S
+            has_looked = self._clock() - self._started_at >= self._find_leader_s
             self._has_joined = self._member.is_ready or (has_looked and self._member.raft.leader is None)
             if self._member.is_behind:
                 raise NotReadyError(
@@ -523,22 +555,9 @@ class NodeService:
     # What the transport tells. An exception in any of these halts the node: its state can no longer be trusted.
 
     def on_connected(self, peer: str, hello: Hello) -> None:
-        self._check_own_log(peer, hello)
         self._member.connected(peer, hello)
         self._history_supply.connected(peer, hello)
         self._schedule_step()
-
-    def _check_own_log(self, peer: str, hello: Hello) -> None:
-        """A node that votes alone knows every node, or its log is not the cluster's: it would go on as another one."""
-        if self._member.raft.voters == (self.node_id,) and peer not in self.nodes.ids and not hello.fresh:
-            self._fail(
-                DataFolderError(
-                    f"{peer} belongs to cluster {self.config.cluster.name}, but {self.node_id} has never heard of it. "
-                    f"So the files of {self.node_id} are new or old: move them away, and run `raftbook node join URL "
-                    f"--id {self.node_id}` with the URL of {peer}. If {peer} belongs to an earlier cluster of this "
-                    "name, stop it"
-                )
-            )
 
     def on_disconnected(self, peer: str) -> None:
         self._member.disconnected(peer)
@@ -554,8 +573,16 @@ class NodeService:
             return
         try:
             self._member.received(peer, message)
-        except StateDivergedError as error:
+        except (StateDivergedError, LogConflictError) as error:
             self._fail(error)
+        if type(message) is LogReminder and self._member.reminded_by == peer:
+            self._member.reminded_by = None
+            _log.warning(
+                "this node runs from an old copy of its folder, so it has no vote until it has caught up",
+                seen_by=peer,
+                had_index=message.commit_index,
+                has_index=self._folder.journal.last_index,
+            )
         if type(message) is SnapshotChunk:
             self._pulse.work()
         # Of the acknowledgements of an entry, only the one that makes a majority leads to anything.
@@ -643,14 +670,17 @@ class NodeService:
         self._review_freshness()
         self._history_supply.review()
         self._connect_to_peers()
+        self._tell_addresses()
         if self._snapshots.writer.is_busy or self._member.snapshot_due() is not None:
             # The loop stands still for the fork, and often while memory is shared.
             self._pulse.work()
         try:
+            for node_id in self.foreign_nodes:
+                self._member.check_known(node_id)
             self._member.report()
             self._tell_differences()
             self._snapshots.review()
-        except StateDivergedError as error:
+        except (StateDivergedError, LogConflictError) as error:
             self._fail(error)
         self._clock_log.review_clocks(self._member.clocks_ahead_s)
         self._clock_log.review_log_time(self._member.state.exchange.time, self._member.log_time_ahead_s)
@@ -670,7 +700,7 @@ class NodeService:
             self._transport.set_peers(nodes.peers)
             self._keep_nodes()
         status = self._member.status
-        if self._member.state.exchange.nodes or status.leader is not None or self._reports != REPORTS_UNTIL_ADDED:
+        if status.leader is not None or self._reports != REPORTS_UNTIL_ADDED:
             return
         if status.last_index:
             _log.warning(
@@ -685,6 +715,27 @@ class NodeService:
                 fix=f"run `raftbook cluster add-node {own.id} --peer-address {own.peer_address} --api-address "
                 f"{own.api_address}`",
             )
+
+    def _tell_addresses(self) -> None:
+        """If this node has moved since it last ran, the log gets the addresses at which it listens."""
+        member, own = self._member, self.config.node(self.node_id)
+        record = member.state.exchange.nodes.get(self.node_id)
+        if self._clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
+            return
+        if not member.is_ready or member.raft.is_behind or not member.raft.is_trusted:
+            return
+        if (record.peer_address, record.api_address) == (own.peer_address, own.api_address):
+            self._tells_addresses_at = float("inf")
+            return
+        self._tells_addresses_at = self._clock() + TELL_ADDRESSES_AGAIN_S
+        _log.warning(
+            "the cluster knows this node at other addresses, and is told those of the configuration",
+            peer_address=record.peer_address,
+            api_address=record.api_address,
+            fix="if this line repeats, another node has one of them; move that one with `raftbook cluster add-node`",
+        )
+        with contextlib.suppress(BusyError, StorageFullError):
+            member.submit([AddNode(own.id, own.peer_address, own.api_address)])
 
     def _keep_nodes(self) -> None:
         """For the next start, if the exchange has others than those that are kept."""
@@ -750,4 +801,5 @@ def member_settings(config: Config) -> MemberSettings:
         retain_log_bytes=RETAIN_LOG_BYTES,
         storage_margin_bytes=limits.storage_reserve_bytes,
         release=Release(__version__, NEWEST_LEVEL),
+        cluster_id=config.cluster.id,
     )

@@ -17,7 +17,7 @@ from typing import Final
 
 from structlog import get_logger
 
-from raftbook.errors import SnapshotError, StateDivergedError, StorageError, StorageFullError
+from raftbook.errors import StateDivergedError, StorageError, StorageFullError
 from raftbook.member.member import Member
 from raftbook.node.forked_child import CHILD_DIVERGED, CHILD_DONE, fork_child
 from raftbook.node.log_writer import LogWriter
@@ -239,7 +239,7 @@ class NodeSnapshots:
             self.member.raft.install(installation)
             self._remove_superseded()
             _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
-        elif isinstance(failure, SnapshotError | StorageFullError) and not installation.is_placed:
+        elif installation.may_be_repeated(failure):
             self.member.raft.installation_failed(installation, lacks_room=isinstance(failure, StorageFullError))
             _log.error(
                 "a snapshot from a peer was discarded; the peer has to send it again", index=index, error=str(failure)

@@ -8,8 +8,9 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.errors import ProtocolError
+from raftbook.replication.binding import decode_cluster_id
+from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.replication.membership import Voters, decode_voters
-from raftbook.replication.raft_core import REGULAR_COMMAND
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import Run, Tick
 from raftbook.vocabulary.types import NO_ORIGIN
@@ -30,6 +31,8 @@ class EntryKind(StrEnum):
     """The first entry of a new leader, which the Raft core writes."""
     VOTERS = "voters"
     """The nodes that vote from this entry on."""
+    CLUSTER_ID = "cluster_id"
+    """The id that the cluster has from this entry on."""
     UNREADABLE = "unreadable"
     """Not a valid entry. Every node skips it."""
 
@@ -56,7 +59,7 @@ class LogEntry(NamedTuple):
 
     @property
     def payload(self) -> bytes | None:
-        """What the state machine executes. None for an entry of the Raft core and a list of voters."""
+        """What the state machine executes. None for an entry of the Raft core, a list of voters and an id."""
         return self.raw[1:] if self.raw[:1] == REGULAR_COMMAND else None
 
     @property
@@ -66,9 +69,18 @@ class LogEntry(NamedTuple):
             return decode_voters(self.raw)
         return None
 
+    @property
+    def cluster_id(self) -> str | None:
+        """The id of the cluster that this entry is, if it is one."""
+        with suppress(ProtocolError):
+            return decode_cluster_id(self.raw)
+        return None
+
     def decode(self) -> DecodedEntry:
         """Never raises, whatever the bytes are. O(size)."""
         payload = self.payload
+        if self.cluster_id is not None:
+            return DecodedEntry(EntryKind.CLUSTER_ID, None, ())
         if payload is None:
             voters = self.voters
             return DecodedEntry(EntryKind.VOTERS if voters else EntryKind.NO_OP, None, (), voters or ())
@@ -101,7 +113,7 @@ class Replay:
         for entry in self._entries:
             payload = entry.payload
             if payload is None:
-                self.state.advance(entry.log_index, entry.voters)
+                self.state.advance(entry.log_index, entry.voters, entry.cluster_id)
                 executions: list[Execution] = []
             else:
                 executions = list(self.state.apply(entry.log_index, payload))

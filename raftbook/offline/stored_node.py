@@ -12,6 +12,7 @@ from typing import Final, Self
 from raftbook.errors import DamagedLogError, DataFolderError, NotHeldError, SnapshotError
 from raftbook.offline.log_entry import LogEntry, Replay
 from raftbook.offline.node_folder import ReadOnlyDisk, find_node_folder
+from raftbook.replication.binding import decode_binding
 from raftbook.replication.log_segments import is_segment_name
 from raftbook.replication.snapshot_files import SnapshotFiles, SnapshotInfo, is_snapshot_name, snapshot_name
 from raftbook.replication.write_ahead_log import Damage, Identity, InspectedLog, RecoveredLog, SegmentReport, inspect
@@ -53,7 +54,9 @@ class StoredNode:
         self.term = log.term
         self.voted_for = log.voted_for
         self.is_voter = log.voter
+        self.binding = decode_binding(log.binding)
         self.base_index = log.base_index
+        self._commit_index = log.commit_index
         self.segments: tuple[SegmentReport, ...] = inspected.segments
         self.damage: Damage | None = inspected.damage
         self.problems: list[str] = [] if inspected.damage is None else [inspected.damage.message]
@@ -127,8 +130,9 @@ class StoredNode:
 
     @property
     def known_committed_index(self) -> int:
-        """Everything up to here is committed, since snapshots hold nothing else. The log does not say more."""
-        return max([self.base_index, *(snapshot.index for snapshot in self.snapshots if snapshot.problem is None)])
+        """Everything up to here is committed, by the log or a snapshot. Later entries may be committed too."""
+        snapshots = [snapshot.index for snapshot in self.snapshots if snapshot.problem is None]
+        return max([self.base_index, self._commit_index, *snapshots])
 
     def entries(self, first: int | None = None, last: int | None = None) -> Iterator[LogEntry]:
         """The log's entries from `first` to `last`, both included. None stands for the first or last one of the log.

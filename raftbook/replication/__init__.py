@@ -3,6 +3,7 @@
     syncobj              PySyncObj without the parts that are replaced: the only file that imports it
     raft_core            what is left of it, under plain names
     guard                pure decisions: what of an append may reach the core, what an answer may claim
+    binding              the id of a cluster, and which nodes may talk to each other
     elections            pre-vote, vote counting, who may vote, and how a leader hands over
     replicator           what the leader sends to each follower, and what their answers mean
     snapshot_transfer    a snapshot on its way to a follower that is too far behind for the log
@@ -18,6 +19,7 @@
 
     messages             what peers say to each other; frames: its bytes on a connection
     transport            the connections to all peers, and who may connect to whom
+    inquiry              who runs at a peer address, for a node that is stopped
 
 Why so little of PySyncObj is used as it stands is told in raftbook/ARCHITECTURE.md.
 """

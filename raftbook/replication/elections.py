@@ -12,16 +12,24 @@ later term at once. Around it stand three rules:
   acknowledges counts neither towards a commit nor as the answer that keeps a leader in office, until it holds
   everything that may have been committed with its forgotten help. The proof of that is an entry that its leader
   proposed, and committed without its help, after it came back: then a majority still followed that leader, so no later
-  one can have committed anything with the help of the lost disk.
+  one can have committed anything with the help of the lost disk. A member whose folder turns out to be an old copy
+  is a learner too.
+
+Empty founders *found* a cluster when a majority of them have met, and have listened for members of an existing one for
+longer than these take to dial.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
+from typing import Final
 
 from raftbook.replication.membership import Voters, is_majority
 from raftbook.replication.replicator import Progress
+
+_LONGEST_LOOK_S: Final = 0.3
+"""A member looks at its clock more often than this. If it did not, its process stood still and did not listen."""
 
 
 @dataclass(slots=True)
@@ -53,17 +61,19 @@ class Ballot:
 
 
 class Standing:
-    """Whether this member may vote: `is_voter` once and for all, kept in the write-ahead log by the caller.
+    """Whether this member may vote: `is_voter`, kept in the write-ahead log by the caller.
 
     That is a matter of its disk alone. Whether its vote counts is for the candidate's list of voters to say.
     """
 
-    def __init__(self, founders: Voters, *, is_voter: bool, is_empty: bool) -> None:
-        """`is_empty`: this member is one of `founders`, and its log holds nothing. So the cluster may be wholly new."""
+    def __init__(self, founders: Voters, *, is_voter: bool, is_empty: bool, founding_wait_s: float) -> None:
+        """`is_empty`: this member is one of `founders`, and knows nothing of a cluster. So that may be wholly new."""
         self._founders = founders
         self.is_voter = is_voter
         self._may_be_new = is_empty and not is_voter
         self._new_peers: set[str] = set()
+        self._wait_s = founding_wait_s
+        self._looked_at: float | None = None
         self._leader: tuple[str, int] | None = None
         self._bound_index = 0
 
@@ -74,10 +84,12 @@ class Standing:
         elif peer in self._founders:
             self._new_peers.add(peer)
 
-    @property
-    def founds_cluster(self) -> bool:
+    def founds_cluster(self, now: float) -> bool:
         """A majority of the founders, this member among them, have never decided anything: the cluster is new."""
-        return self._may_be_new and 2 * (len(self._new_peers) + 1) > len(self._founders)
+        if self._looked_at is not None:
+            self._wait_s -= min(now - self._looked_at, _LONGEST_LOOK_S)
+        self._looked_at = now
+        return self._may_be_new and self._wait_s <= 0 and 2 * (len(self._new_peers) + 1) > len(self._founders)
 
     def leader_heard(self, leader: str, term: int, last_index: int) -> None:
         """An append of the leader of `term`, with entries up to `last_index`.

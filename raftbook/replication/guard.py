@@ -2,16 +2,21 @@
 
 The core (0.3.17) believes too much. It truncates its log after every append, also where nothing is in conflict; it
 raises its commit index to entries that nobody compared with the leader's; it acknowledges its whole log where only a
-part was verified. So each append passes through `review_append`, which states what was *verified* (the last index
-up to which this log is now known to equal the leader's), and hands on only what is new or in conflict.
+part was verified. So each append passes through a `Comparison`, which states what was *verified* (the last index up to
+which this log is now known to equal the leader's), and hands on only what is new or in conflict.
+
+Raft itself believes too much if an operator has made a mistake. It takes two entries of one index and term to be the
+same. That is wrong between two clusters, or two copies of one. So a follower has each new leader send the last
+committed entry with commands once more, and all after it, and compares the bytes. Such an entry holds a time in
+nanoseconds: if it is the same in two logs, so is all before it. This costs one round trip, and works with every
+release.
 
 Rules that this file owns:
-- An entry that is held with the same index and term is the same entry (Raft's log matching), so it is not touched.
+- An entry that is held with the same index, term and bytes is not touched.
 - The core sees an append whose previous entry is the last one before the first new or conflicting entry. With nothing
   new it sees its own last entry and no entries, which truncates nothing.
-- The commit index handed on never exceeds the verified index, and a notice of a commit verifies nothing by itself.
-- An acknowledgement never claims more than the verified index.
-- A conflict at or below the commit index cannot happen in Raft; it is a broken promise, and the node halts.
+- Neither the commit index nor an acknowledgement exceeds the verified index.
+- Raft never lets a leader lack a committed entry, or write two entries at one index. Either is a `Conflict`.
 """
 
 from __future__ import annotations
@@ -19,13 +24,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from raftbook.errors import LogConflictError
 from raftbook.replication.journal import Journal
 
 
 class Mismatch(NamedTuple):
-    """The append does not fit this log. The leader should go on from `next_index`."""
+    """The append does not follow what was compared. The leader should go on from `next_index`."""
 
     next_index: int
+
+
+class Conflict(NamedTuple):
+    """The leader's log is not a continuation of this one: it lacks the entry at `log_index`, or has another."""
+
+    log_index: int
 
 
 class Verified(NamedTuple):
@@ -37,56 +49,75 @@ class Verified(NamedTuple):
     entries: list[tuple[bytes, int, int]]
 
 
-def review_append(
-    log: Journal,
-    own_commit_index: int,
-    previous: tuple[int, int],
-    leader_commit_index: int,
-    entries: Sequence[tuple[int, bytes]],
-) -> Mismatch | Verified:
-    """Decide what an append with `previous` (index, term) and `entries` (term, command) means for this log.
+class Comparison:
+    """Of this log with that of `leader` in `term`, on one connection. Appends may follow entries up to `index`."""
 
-    O(entries). What lies at or below this node's commit index equals every later leader's log, so it counts as
-    verified without a look; and a log that does not match is resumed right after the commit index, in one
-    round trip, whatever the length of the tail that differs.
-    """
-    index, term = previous
-    verified_index = index + len(entries)
-    if index > log.last_index:
-        return Mismatch(log.last_index + 1)
-    if index >= log.base_index and log.term_at(index) != term:
-        assert index > own_commit_index, f"the leader's entry {index} differs from the committed one"
-        return Mismatch(own_commit_index + 1)
-    new = _first_new(log, own_commit_index, index, entries)
-    if new == len(entries):
-        last = (log.last_index, log.last_term)
-        return Verified(verified_index, min(leader_commit_index, verified_index), last, [])
-    first_index = index + 1 + new
-    before = log.term_at(first_index - 1)
-    assert before is not None
-    fresh = [(command, first_index + offset, entry_term) for offset, (entry_term, command) in enumerate(entries[new:])]
-    return Verified(verified_index, min(leader_commit_index, verified_index), (first_index - 1, before), fresh)
+    def __init__(self, log: Journal, leader: str, term: int) -> None:
+        self.leader = leader
+        self.term = term
+        self._log = log
+        self._has_seen_end = False
+        first_index = log.last_regular_index(log.commit_index)
+        self.index = log.commit_index if first_index is None else first_index - 1
+
+    def review_append(
+        self, previous: tuple[int, int], leader_commit_index: int, entries: Sequence[tuple[int, bytes]]
+    ) -> Mismatch | Conflict | Verified:
+        """Decide what an append with `previous` (index, term) and `entries` (term, command) means. O(entries)."""
+        log, (index, term) = self._log, previous
+        verified_index = index + len(entries)
+        if verified_index and not self._has_seen_end:
+            # The first append reaches the end of the leader's log. Only a heartbeat at index 0 says nothing of it.
+            if verified_index < log.commit_index:
+                return Conflict(verified_index + 1)
+            self._has_seen_end = True
+        if self._contradicts(index, term):
+            return Conflict(index)
+        if index > self.index:
+            return Mismatch(self.index + 1)
+        for entry_term, command in entries:
+            is_compacted = index < log.base_index
+            if not is_compacted and log.term_at(index + 1) != entry_term:
+                break
+            index += 1
+            if not is_compacted and log.command_at(index) != command:
+                return Conflict(index)
+        if index < min(verified_index, log.commit_index):
+            return Conflict(index + 1)
+        self.index = max(self.index, verified_index)
+        new = enumerate(entries[index - previous[0] :], index + 1)
+        fresh = [(command, entry_index, entry_term) for entry_index, (entry_term, command) in new]
+        before_index = index if fresh else log.last_index
+        before_term = log.term_at(before_index)
+        assert before_term is not None
+        return Verified(verified_index, min(leader_commit_index, verified_index), (before_index, before_term), fresh)
+
+    def review_snapshot(self, index: int, term: int) -> Conflict | bool:
+        """The leader's log begins after `index`, whose entry has `term`. True if this log holds all up to there."""
+        if self._contradicts(index, term):
+            return Conflict(index)
+        is_held = holds(self._log, index, term)
+        if is_held:
+            self.index = max(self.index, index)
+        return is_held
+
+    def _contradicts(self, index: int, term: int) -> bool:
+        log = self._log
+        return log.base_index <= index <= log.commit_index and log.term_at(index) != term
 
 
-def review_commit(log: Journal, term: int, commit_index: int) -> int:
-    """Up to where a notice of the leader of `term` commits this log; 0 where it is not known to be that leader's.
+def log_conflict(what: str) -> LogConflictError:
+    """`what` has shown that two logs differ. Only the operator knows which one is right."""
+    return LogConflictError(
+        f"{what}. So one of the nodes runs from an old copy, runs twice, or belongs to another cluster of this name. "
+        "This node stops and keeps its log. Compare the folders with `raftbook log dump`; stop the nodes that have the "
+        "wrong log, and rebuild them with `raftbook node rebuild`"
+    )
 
-    Nobody else makes entries of its term, and it never takes one back. So a log that ends with one of them has been
-    verified up to there (Raft's log matching).
-    """
-    return min(commit_index, log.last_index) if log.last_term == term else 0
 
-
-def _first_new(log: Journal, own_commit_index: int, index: int, entries: Sequence[tuple[int, bytes]]) -> int:
-    """Position in `entries` of the first that this log does not hold; the rest must replace whatever stands there."""
-    for position, (term, _command) in enumerate(entries):
-        entry_index = index + 1 + position
-        if entry_index > log.last_index:
-            return position
-        if entry_index > log.base_index and log.term_at(entry_index) != term:
-            assert entry_index > own_commit_index, f"the leader's entry {entry_index} differs from the committed one"
-            return position
-    return len(entries)
+def holds(log: Journal, index: int, term: int) -> bool:
+    """The log holds all that a snapshot at `index` covers."""
+    return log.term_at(index) == term or index <= log.commit_index
 
 
 def log_is_current(log: Journal, last_index: int, last_term: int) -> bool:

@@ -13,10 +13,15 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.replication.membership import VOTERS_COMMAND, Voters, decode_voters
 from raftbook.replication.write_ahead_log import RecoveredLog, WriteAheadLog
+
+REGULAR_COMMAND: Final = b"\x00"
+"""First byte of a command for the replicated state. Other first bytes: a leader's no-op, which is the core's own, a
+list of voters (membership.py), and the id of the cluster (binding.py)."""
+NO_OP_COMMAND: Final = b"\x01"
 
 
 class JournalEntry(NamedTuple):
@@ -53,6 +58,20 @@ class Journal:
         """The list at the base, or a later one that is committed too, and those of the entries."""
         for entry in self._entries:
             self._note_voters(entry)
+        self.committed(max(recovered.base_index, self._evidently_committed_index()))
+
+    def _evidently_committed_index(self) -> int:
+        """A leader proposes commands only after it has committed its no-op.
+
+        So the entries prove something even in the log of a release that did not write its commit index down.
+        """
+        no_op, index = self._entries[0], 0
+        for entry in self._entries:
+            if entry.command == NO_OP_COMMAND:
+                no_op = entry
+            elif entry.term == no_op.term and entry.command[:1] == REGULAR_COMMAND:
+                index = no_op.index
+        return index
 
     # What the core asks for.
 
@@ -104,6 +123,14 @@ class Journal:
         return self._wal.durable_index
 
     @property
+    def commit_index(self) -> int:
+        """The log is known to be committed up to here. The next process finds what was recorded of it."""
+        return self._wal.commit_index
+
+    def committed(self, index: int) -> None:
+        self._wal.commit_index = max(self._wal.commit_index, index)
+
+    @property
     def is_durable(self) -> bool:
         """All that was put into the log is on this node's disk, term and vote included."""
         return self._wal.durable_position >= self._wal.position
@@ -112,6 +139,12 @@ class Journal:
     def newest_list(self) -> ListedVoters:
         """Who votes by this log, committed or not."""
         return self._lists[-1]
+
+    @property
+    def committed_voters(self) -> Voters | None:
+        """The newest list that is known to be committed. O(lists)."""
+        committed = [listed for listed in self._lists if listed.index <= self.commit_index]
+        return committed[-1].voters
 
     def _note_voters(self, entry: JournalEntry) -> None:
         if entry.command[:1] == VOTERS_COMMAND:
@@ -124,6 +157,13 @@ class Journal:
 
     def command_at(self, index: int) -> bytes:
         return self._entries[index - self.base_index].command
+
+    def last_regular_index(self, upto: int) -> int | None:
+        """Of the last entry with commands that is held, up to `upto`. O(other entries after it)."""
+        for index in range(upto, self.base_index, -1):
+            if self.command_at(index)[:1] == REGULAR_COMMAND:
+                return index
+        return None
 
     def batch_from(self, index: int, end_index: int, limit_bytes: int) -> Sequence[JournalEntry]:
         """Entries from `index` to `end_index`, at least one if there is one, until their commands exceed `limit_bytes`.
@@ -171,3 +211,4 @@ class Journal:
         self._lists = [ListedVoters(index, voters)]
         self.size_bytes = 0
         self._wal.reset(index, term)
+        self.committed(index)

@@ -60,7 +60,11 @@ class RecordKind(IntEnum):
     RESET = 7
     """The log is empty and goes on after `index`, `term`: those of a snapshot that a peer sent."""
     MARK = 8
-    """Nothing; carries `synced`, so that damage to the newest records is known as such too."""
+    """Carries `synced`, so that damage to the newest records is known as such too.
+
+    It may also say that the log is committed up to `index`, and have a body: the binding to a cluster (binding.py).
+    Releases without these pass over both, so a node can go back to them.
+    """
 
 
 class Record(NamedTuple):
@@ -83,7 +87,8 @@ class SegmentReader:
 
     `previous_crc` None accepts any chain at the start. Afterwards `end` is where the whole records stop, `crc` the crc
     of the last of them, and `count` their number. Up to `vouched_end` some record says that the bytes were durable;
-    `content_end` is where the last record stops that is more than a MARK, `content_crc` its crc. About 1 µs per record.
+    `content_end` is where the last record stops that is more than an empty MARK, `content_crc` its crc. About 1 µs per
+    record.
     """
 
     def __init__(self, data: bytes, previous_crc: int | None) -> None:
@@ -113,7 +118,7 @@ class SegmentReader:
             self.crc = crc
             self.count += 1
             self.vouched_end = max(self.vouched_end, synced)
-            if kind != _MARK:
+            if kind != _MARK or index or length:
                 self.content_end, self.content_crc = end, crc
             yield Record(kinds[kind], index, term, body)
 
@@ -165,6 +170,13 @@ class LogState:
     base_term: int = 0
     last_index: int = 0
     term_starts: list[TermStart] = field(default_factory=list)
+    # The header of a segment has no room for these two. The `mark` after it repeats them.
+    commit_index: int = field(default=0, compare=False)
+    binding: bytes = field(default=b"", compare=False)
+
+    @property
+    def mark(self) -> Record:
+        return Record(RecordKind.MARK, self.commit_index, 0, self.binding)
 
     @property
     def last_term(self) -> int:
@@ -209,6 +221,7 @@ class LogState:
             while self.term_starts and self.term_starts[-1].first_index >= index:
                 self.term_starts.pop()
             self.last_index = index - 1
+            self.commit_index = min(self.commit_index, self.last_index)
         elif kind is RecordKind.VOTE:
             self.term, self.voted_for = term, decode_vote(body)
         elif kind is RecordKind.VOTER:
@@ -218,7 +231,11 @@ class LogState:
             self.term_starts = [start for start in self.term_starts if start.first_index > index]
         elif kind is RecordKind.RESET:
             self.base_index, self.base_term, self.last_index, self.term_starts = index, term, index, []
+            self.commit_index = min(self.commit_index, index)
             self._reach(term)
+        elif kind is RecordKind.MARK:
+            self.commit_index = max(self.commit_index, min(index, self.last_index))
+            self.binding = body or self.binding
 
     def _reach(self, term: int) -> None:
         """A node is at least in the term of its entries, whoever may have forgotten to say so."""

@@ -33,6 +33,8 @@ class RecoveredLog:
 
     `base_index`, `base_term`: the last entry that a snapshot covers, 0 and 0 in a new log. `entries` are (index,
     term, command), consecutive from base_index + 1. A new log has term 0, no vote, and is no voter.
+
+    The node knew that the log is committed up to `commit_index`. `binding` is empty if it knew no id of its cluster.
     """
 
     term: int
@@ -41,10 +43,13 @@ class RecoveredLog:
     base_index: int
     base_term: int
     entries: list[tuple[int, int, bytes]]
+    commit_index: int = 0
+    binding: bytes = b""
 
     @classmethod
     def of(cls, state: LogState, entries: list[tuple[int, int, bytes]]) -> RecoveredLog:
-        return cls(state.term, state.voted_for, state.voter, state.base_index, state.base_term, entries)
+        ballot = (state.term, state.voted_for, state.voter)
+        return cls(*ballot, state.base_index, state.base_term, entries, state.commit_index, state.binding)
 
 
 @dataclass(slots=True)
@@ -67,7 +72,7 @@ class LogImage:
     synced_bytes: int
     crc: int
     is_vouched_for: bool = True
-    """Whether some record says of all before it in the current segment that it was durable, MARKs aside."""
+    """Whether some record says of all before it in the current segment that it was durable, empty MARKs aside."""
     truncated: bool = False
     """Whether some segment may hold entries that were truncated since."""
 
@@ -132,8 +137,8 @@ def start_segment(
     header = _SegmentHeader(FORMAT_VERSION, *identity, number, starts_anew, state)
     data, image.crc = encode_record(Record(RecordKind.SEGMENT, 0, 0, _encode_header(header)), image.crc, 0, 0)
     chunks, size_bytes = [data], len(data)
-    for index, term, command in entries:
-        data, image.crc = encode_record(Record(RecordKind.ENTRY, index, term, command), image.crc, size_bytes, 0)
+    for record in (*(Record(RecordKind.ENTRY, *entry) for entry in entries), state.mark):
+        data, image.crc = encode_record(record, image.crc, size_bytes, 0)
         size_bytes += len(data)
         chunks.append(data)
     image.number, image.size_bytes, image.synced_bytes = number, size_bytes, size_bytes

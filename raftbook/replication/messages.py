@@ -19,7 +19,7 @@ from msgspec import Meta
 from raftbook.errors import ProtocolError
 from raftbook.vocabulary.cbor import decode_item, encode_item
 
-PROTOCOL_VERSION: Final = 7
+PROTOCOL_VERSION: Final = 8
 """The newest version that this release speaks. Raise it with every change of a message or of the frame.
 
 | version | adds |
@@ -28,6 +28,7 @@ PROTOCOL_VERSION: Final = 7
 | 5 | `WallClock` |
 | 6 | `Release` |
 | 7 | `HistoryRequest`, `HistoryPage` |
+| 8 | `ClusterNotice`, also after each `Hello`; `LogReminder` |
 """
 
 OLDEST_PROTOCOL_VERSION: Final = 4
@@ -39,11 +40,16 @@ What the entries of a log do is another matter: it depends on the feature level 
 WALL_CLOCK_VERSION: Final = 5
 RELEASE_VERSION: Final = 6
 HISTORY_VERSION: Final = 7
+CLUSTER_ID_VERSION: Final = 8
+
+CLUSTER_ID_PATTERN: Final = r"^[0-9a-f]{32}\Z"
+MOST_EARLIER_IDS: Final = 16
 
 Natural = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 Positive = Annotated[int, Meta(ge=1, le=2**63 - 1)]
 NodeId = Annotated[str, Meta(min_length=1, max_length=36, pattern=r"^[A-Za-z0-9._:\-]+\Z")]
 ClusterName = Annotated[str, Meta(min_length=1, max_length=64)]
+ClusterId = Annotated[str, Meta(pattern=CLUSTER_ID_PATTERN)]
 Origin = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"^[A-Za-z0-9._:\-]+\Z")]
 Digest = Annotated[bytes, Meta(min_length=32, max_length=32)]
 HexDigest = Annotated[str, Meta(max_length=64, pattern=r"^([0-9a-f]{64})?\Z")]
@@ -58,8 +64,9 @@ class Hello(_Array, frozen=True, tag=1):
     """The first message of each end of a connection.
 
     The dialling end proposes a `protocol_version`, the accepting end repeats it. Both then send nothing newer.
-    `start` numbers the starts of the sender's process; `fresh` says that its log is empty. `epoch` is the number
-    that the sender chose for this connection: every later frame to it must carry that number.
+    `start` numbers the starts of the sender's process; `fresh` says that its log is empty, and that it knows no id of
+    its cluster. `epoch` is the number that the sender chose for this connection: every later frame to it must carry
+    that number.
     """
 
     protocol_version: Natural
@@ -226,7 +233,35 @@ class HistoryPage(_Array, frozen=True, tag=17):
     items: bytes
 
 
-Handshake = Hello | Refusal
+class Binding(_Array, frozen=True):
+    """The cluster to which a node belongs. The cluster has had this id since log index `since_index`, or before.
+
+    If it `is_recovered`, it continues the log of another cluster up to there. `earlier_ids` are the ids of those.
+    """
+
+    cluster_id: ClusterId
+    since_index: Positive
+    is_recovered: bool = False
+    earlier_ids: Annotated[tuple[ClusterId, ...], Meta(max_length=MOST_EARLIER_IDS)] = ()
+
+
+class ClusterNotice(_Array, frozen=True, tag=18):
+    """The sender's cluster, if it knows one, and how far it knows its log to be committed (binding.py).
+
+    It is part of the handshake, and is sent again when the sender has learned its cluster.
+    """
+
+    binding: Binding | None = None
+    commit_index: Natural = 0
+
+
+class LogReminder(_Array, frozen=True, tag=19):
+    """The receiver has said on an earlier connection that it has the committed entries up to `commit_index`."""
+
+    commit_index: Natural
+
+
+Handshake = Hello | ClusterNotice | Refusal
 Message = (
     AppendEntries
     | AppendReply
@@ -243,6 +278,8 @@ Message = (
     | Release
     | HistoryRequest
     | HistoryPage
+    | ClusterNotice
+    | LogReminder
 )
 
 

@@ -5,6 +5,7 @@ Nothing outside `replication` knows which consensus library works behind it.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
 from raftbook.replication.membership import Voters
@@ -16,6 +17,7 @@ class RaftSettings(NamedTuple):
     election_timeout_min_s: float = 0.4
     election_timeout_max_s: float = 0.8
     fallback_timeout_s: float = 1.5
+    founding_wait_s: float = 2.0
     append_limit_bytes: int = 1024 * 1024
     window_bytes: int = 8 * 1024 * 1024
     apply_slice_s: float = 0.005
@@ -42,15 +44,23 @@ class ReplicatedState(Protocol):
     def voters(self) -> Voters | None:
         """The newest list of voters that the log had up to there, if it had one."""
 
+    @property
+    def watermarks(self) -> Mapping[str, int]:
+        """The last executed sequence of each origin. No entry lowers one, and no two clusters share an origin."""
+
 
 class StateReplica(Protocol):
     """The state that the log feeds. Its methods never raise for anything that a log may hold."""
 
+    @property
+    def state(self) -> ReplicatedState:
+        """The present one."""
+
     def apply(self, index: int, entry: bytes) -> None:
         """Execute one committed entry. Indexes rise, not always by one."""
 
-    def advance(self, index: int, voters: Voters | None) -> None:
-        """Entry `index` holds no commands. It may be a list of voters, which the state keeps for its snapshots."""
+    def advance(self, index: int, voters: Voters | None, cluster_id: str | None) -> None:
+        """Entry `index` holds no commands. It may hold voters or an id, which the state keeps for its snapshots."""
 
     def decode(self, body: bytes) -> ReplicatedState:
         """The state in a snapshot. O(bytes). From any thread: it touches nothing of the present state.

@@ -10,10 +10,6 @@ from raftbook.replication.membership import Voters
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.syncobj import NEVER_S, CoreCallbacks, PeerNode, make_core
 
-REGULAR_COMMAND: Final = b"\x00"
-"""First byte of a command for the replicated state. Other first bytes: a leader's no-op, which is the core's own, and
-lists of voters (membership.py)."""
-
 FOLLOWER: Final = 0
 CANDIDATE: Final = 1
 LEADER: Final = 2

@@ -17,10 +17,11 @@ import random
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
-from raftbook.errors import ProtocolError, SnapshotError, StateDivergedError, StorageFullError
+from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
+from raftbook.replication.binding import decode_cluster_id, encode_cluster_id
 from raftbook.replication.elections import Ballot, HandOver, Standing, choose_successor
-from raftbook.replication.guard import Mismatch, log_is_current, review_append, review_commit
-from raftbook.replication.journal import Journal
+from raftbook.replication.guard import Comparison, Conflict, Mismatch, Verified, holds, log_conflict, log_is_current
+from raftbook.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.replication.membership import Follower, Voters, decode_voters, encode_voters, is_majority
 from raftbook.replication.messages import (
     AppendEntries,
@@ -39,9 +40,9 @@ from raftbook.replication.messages import (
 )
 from raftbook.replication.ordered_log import LogStatus, RaftSettings, StateReplica
 from raftbook.replication.outbox import Outbox
-from raftbook.replication.raft_core import CANDIDATE, FOLLOWER, LEADER, REGULAR_COMMAND, RaftCore
+from raftbook.replication.raft_core import CANDIDATE, FOLLOWER, LEADER, RaftCore
 from raftbook.replication.replicator import Replicator
-from raftbook.replication.snapshot_store import SnapshotStore
+from raftbook.replication.snapshot_store import SnapshotInfo, SnapshotStore
 from raftbook.replication.snapshot_transfer import Installation, SnapshotCollector, SnapshotSender
 from raftbook.replication.write_ahead_log import WriteAheadLog
 
@@ -60,6 +61,7 @@ class RaftNode:
         wal: WriteAheadLog,
         snapshots: SnapshotStore,
         is_voter: bool,
+        may_found: bool,
         transport: PeerTransport,
         replica: StateReplica,
         clock: Callable[[], float],
@@ -67,7 +69,7 @@ class RaftNode:
         settings: RaftSettings,
         applied_index: int,
     ) -> None:
-        """`founders` vote as long as the log has no list of voters.
+        """`founders` vote as long as the log has no list of voters. Without `may_found`, this one waits for a leader.
 
         `applied_index`: the last entry that `replica` holds already, from a snapshot on this node's disk.
         """
@@ -88,7 +90,11 @@ class RaftNode:
         self._outbox = Outbox(wal, transport)
         self._pre_ballot = Ballot()
         self._ballot = Ballot()
-        self._standing = Standing(founders, is_voter=is_voter, is_empty=self.is_fresh and node_id in founders)
+        is_empty = may_found and journal.last_index == 0 and node_id in founders
+        self._standing = Standing(
+            founders, is_voter=is_voter, is_empty=is_empty, founding_wait_s=settings.founding_wait_s
+        )
+        self._comparisons: dict[str, Comparison] = {}
         self._election_deadline: float
         self._postpone_election()
         self.lacks_room_bytes = 0
@@ -106,12 +112,15 @@ class RaftNode:
         self._replicator.voters = self.voters
         self._sender = SnapshotSender(snapshots, transport.send)
         self._collector = SnapshotCollector(snapshots)
+        self._collected: SnapshotInfo | None = None
+        """A snapshot that has come from the leader, until it is installed or has failed."""
         self.installation: Installation | None = None
         """A snapshot that has come from the leader and is to be prepared (see Installation)."""
         self._core = RaftCore(
             node_id=node_id, voters=self.voters, journal=journal, callbacks=self, clock=clock, settings=settings
         )
         self._core.installed(applied_index)
+        self._commit(max(applied_index, journal.commit_index))
         self._handlers: Mapping[type, Callable[..., None]] = {
             AppendEntries: self._on_append,
             AppendReply: self._on_append_reply,
@@ -127,11 +136,6 @@ class RaftNode:
     # How it stands.
 
     @property
-    def is_fresh(self) -> bool:
-        """For the greeting: this member's log is empty, so it is new or has lost its disk."""
-        return self._journal.last_index == 0
-
-    @property
     def is_behind(self) -> bool:
         """Committed and durable entries wait to be applied."""
         return self._core.applied_index < self.commit_index
@@ -145,6 +149,10 @@ class RaftNode:
     def is_voter(self) -> bool:
         """Its vote and its acknowledgements count."""
         return self._standing.is_voter and self._node_id in self.voters
+
+    @property
+    def committed_voters(self) -> Voters:
+        return self._journal.committed_voters or self._founders
 
     @property
     def is_trusted(self) -> bool:
@@ -225,8 +233,15 @@ class RaftNode:
 
     def propose(self, entry: bytes) -> int:
         """Append `entry` to the log of the leader that this node is; returns its index."""
+        return self._propose(REGULAR_COMMAND + entry)
+
+    def propose_cluster_id(self, cluster_id: str) -> int:
+        """As `propose`, of the entry with the id (binding.py)."""
+        return self._propose(encode_cluster_id(cluster_id))
+
+    def _propose(self, command: bytes) -> int:
         assert self.ready_to_propose
-        index = self._core.add(REGULAR_COMMAND + entry)
+        index = self._core.add(command)
         self.replicate()
         return index
 
@@ -247,6 +262,8 @@ class RaftNode:
             self._core.forget_leader()
             self._ask_for_pre_votes()
         self._core.tick()
+        self._journal.committed(self._core.commit_index)
+        self._begin_installation()
         if led and not self.leads:
             self.resignation = f"it had no answer from a majority for {self._settings.fallback_timeout_s:g} s"
         if self._hand_over is not None:
@@ -296,6 +313,7 @@ class RaftNode:
 
     def connected(self, peer: str, hello: Hello) -> None:
         self._standing.greeted(peer, peer_is_fresh=hello.fresh)
+        self._comparisons.pop(peer, None)
         self._replicator.connected(peer)
         self._core.set_match_index(peer, 0)
         self._sender.forget(peer)
@@ -315,6 +333,21 @@ class RaftNode:
 
     def received(self, peer: str, message: Message) -> None:
         self._handlers[type(message)](peer, message)
+
+    def reminded(self, commit_index: int) -> bool:
+        """A peer has seen this member with the committed entries up to there. True if it loses its vote by that.
+
+        If it lacks them, it runs from an old copy of its folder, and has forgotten votes and acknowledgements.
+        """
+        is_old_copy = self._standing.is_voter and self._journal.last_index < commit_index
+        if is_old_copy:
+            self._standing.is_voter = False
+            self._wal.record_voter(voter=False)
+            self._pre_ballot.close()
+            if self._core.role != FOLLOWER:
+                self.resignation = "its folder is an old copy"
+                self._core.step_down()
+        return is_old_copy
 
     def compact(self, snapshot_index: int, keep_bytes: int, keep_entries: int) -> int:
         """A snapshot at `snapshot_index` is durable: forget older entries, but keep some for followers that lag.
@@ -409,10 +442,10 @@ class RaftNode:
         commit_index = self.commit_index
         commit_term = self._journal.term_at(commit_index)
         caught_up_with = self._standing.caught_up_with(commit_index, commit_term, self._core.term)
-        if caught_up_with is not None or self._standing.founds_cluster:
+        if caught_up_with is not None or self._standing.founds_cluster(self._clock()):
             self._standing.become_voter()
             self._wal.record_voter(voter=True)
-            if caught_up_with is not None:
+            if caught_up_with is not None and self._journal.voted_for is None:
                 self._core.vote_for(caught_up_with)
             self._postpone_election()
 
@@ -501,60 +534,103 @@ class RaftNode:
 
     def _on_append(self, peer: str, append: AppendEntries) -> None:
         for _term, command in append.entries:
-            # Whatever is wrong with a list must show before anything of the append is in the log.
+            # Whatever is wrong with an entry must show before anything of the append is in the log.
             decode_voters(command)
-        if not self._accept_leader(peer, append.term):
+            decode_cluster_id(command)
+        comparison = self._comparison_with(peer, append.term)
+        if comparison is None:
             return
         self._standing.leader_heard(peer, append.term, append.previous_index + len(append.entries))
         previous = (append.previous_index, append.previous_term)
-        review = review_append(self._journal, self._core.commit_index, previous, append.commit_index, append.entries)
+        review = comparison.review_append(previous, append.commit_index, append.entries)
+        if isinstance(review, Conflict):
+            raise self._conflict(peer, review)
         if isinstance(review, Mismatch):
-            self._core.follow(peer, append.term)
-            self._answer_append(peer, append.previous_index, review.next_index, success=False)
+            index, next_index = append.previous_index, review.next_index
+        else:
+            index, next_index = review.verified_index, review.verified_index + 1
+        success = isinstance(review, Verified)
+        if self._is_unproven(comparison):
+            self._transport.send(peer, AppendReply(append.term, index, next_index, success=success, is_voter=False))
             return
-        self._core.append(peer, append.term, review.previous, review.commit_index, review.entries)
-        self._follow_list()
-        self._answer_append(peer, review.verified_index, review.verified_index + 1, success=True)
+        self._follow(peer, append.term)
+        if isinstance(review, Verified):
+            self._core.append(peer, append.term, review.previous, review.commit_index, review.entries)
+            self._journal.committed(self._core.commit_index)
+            self._follow_list()
+        self._answer_append(peer, index, next_index, success=success)
 
     def _on_commit_notice(self, peer: str, notice: CommitNotice) -> None:
-        if self._accept_leader(peer, notice.term) and notice.term == self._core.term:
-            self._core.raise_commit_index(review_commit(self._journal, notice.term, notice.commit_index))
+        comparison = self._comparison_with(peer, notice.term)
+        if comparison is not None and notice.term == self._core.term and not self._is_unproven(comparison):
+            self._follow(peer, notice.term)
+            self._commit(min(notice.commit_index, comparison.index))
+
+    def _commit(self, index: int) -> None:
+        self._core.raise_commit_index(index)
+        self._journal.committed(index)
 
     def _answer_append(self, peer: str, index: int, next_index: int, *, success: bool) -> None:
         """`index` is the last that agrees with the leader's log or, without success, the one that does not."""
         is_voter = self._standing.is_voter
         self._outbox.send(peer, AppendReply(self._core.term, index, next_index, success=success, is_voter=is_voter))
 
-    def _accept_leader(self, peer: str, term: int) -> bool:
+    def _comparison_with(self, peer: str, term: int) -> Comparison | None:
+        """`peer` says that it leads `term`. None if that term is over."""
         if term < self._core.term:
             self._transport.send(peer, TermNotice(self._core.term))
-            return False
-        assert not (self.leads and term == self._core.term), f"{peer} also claims to lead term {term}"
+            return None
+        if self.leads and term == self._core.term:
+            raise self._conflict(peer, Conflict(self._core.noop_index or 0))
+        comparison = self._comparisons.get(peer)
+        if comparison is None or comparison.term != term:
+            comparison = self._comparisons[peer] = Comparison(self._journal, peer, term)
+        return comparison
+
+    def _is_unproven(self, comparison: Comparison) -> bool:
+        """A leader without a vote by this log was removed, or has got its vote later.
+
+        It is followed only when it has shown all that is committed here, and so its own removal if there is one.
+        """
+        return comparison.index < self._journal.commit_index and comparison.leader not in self.voters
+
+    def _conflict(self, peer: str, conflict: Conflict) -> Exception:
+        """A leader that has no vote by this log only loses its connection, if the log can be trusted.
+
+        Otherwise this member stops.
+        """
+        what = f"{peer} leads with a log that differs from that of {self._node_id} at entry {conflict.log_index}"
+        if peer in self.voters or not self._standing.is_voter:
+            return log_conflict(what)
+        return ProtocolError(f"{what}, and the log of {self._node_id} gives it no vote; stop {peer}")
+
+    def _follow(self, peer: str, term: int) -> None:
         if peer != self._core.leader:
             # It may hold the entries for which another leader had to send a snapshot.
             self.lacks_room_bytes = 0
         self._leader_heard_at = self._clock()
         self._pre_ballot.close()
         self._postpone_election()
-        return True
+        self._core.follow(peer, term)
 
     def _on_snapshot_chunk(self, peer: str, chunk: SnapshotChunk) -> None:
-        if not self._accept_leader(peer, chunk.term):
+        comparison = self._comparison_with(peer, chunk.term)
+        if comparison is None:
             return
-        self._core.follow(peer, chunk.term)
-        if self._holds(chunk.index, chunk.snapshot_term):
+        is_held = comparison.review_snapshot(chunk.index, chunk.snapshot_term)
+        if isinstance(is_held, Conflict):
+            raise self._conflict(peer, is_held)
+        if not is_held and self.is_voter and self.voters == (self._node_id,):
+            # Nothing was ever committed without the only voter, so it can lack nothing of its own cluster's log.
+            raise self._conflict(peer, Conflict(chunk.index))
+        self._follow(peer, chunk.term)
+        if is_held:
             # The log has all that the snapshot covers, and maybe acknowledged entries after it: keep them.
-            self._core.raise_commit_index(min(chunk.index, self._journal.last_index))
+            self._commit(chunk.index)
             self._answer_append(peer, chunk.index, chunk.index + 1, success=True)
             return
-        if self.is_voter and self.voters == (self._node_id,):
-            # Nothing was ever committed without the only voter, so it can lack nothing of its own cluster's log.
-            raise StateDivergedError(
-                f"{self._node_id} has founded a cluster of its own, but it belongs to the one that {peer} leads, so it "
-                f"stops; move its folder away, and run `raftbook node join URL --id {self._node_id}` with {peer}'s URL"
-            )
-        if self.installation is not None:
-            whole = self.installation.info
+        if self._collected is not None:
+            whole = self._collected
             if (chunk.index, chunk.snapshot_term, chunk.digest) == (whole.index, whole.term, whole.digest):
                 self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, whole.size_bytes))
             # Another one has to wait, and its leader sends it again after a while.
@@ -571,33 +647,42 @@ class RaftNode:
             return
         self.lacks_room_bytes = 0
         self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, received_bytes))
-        if info is not None:
-            self.installation = Installation(info, self._snapshots, self._replica.decode)
+        self._collected = info
+        self._begin_installation()
 
-    def _holds(self, index: int, term: int) -> bool:
-        """The log holds all that a snapshot at `index` covers."""
-        return self._journal.term_at(index) == term or index <= self._core.commit_index
+    def _begin_installation(self) -> None:
+        """A snapshot is compared with the state, so that must have all that is known to be committed."""
+        info = self._collected
+        if info is None or self.installation is not None:
+            return
+        if holds(self._journal, info.index, info.term):
+            # Another leader has sent the entries meanwhile.
+            self._collected = None
+            self._snapshots.drop_incoming()
+        elif self._core.applied_index == self._core.commit_index:
+            self.installation = Installation(info, self._snapshots, self._replica)
 
     def install(self, installation: Installation) -> None:
         """It has been prepared: its state is this member's, unless the log has come as far in the meantime."""
         assert installation is self.installation
-        self.installation = None
+        self.installation = self._collected = None
         info = installation.info
         self._snapshots.accept(info.index, info.term)
-        if not self._holds(info.index, info.term):
+        if not holds(self._journal, info.index, info.term):
             self._journal.reset(info.index, info.term, installation.state.voters)
             self._follow_list()
             self._replica.restore(info.index, installation.state)
             self._core.installed(info.index)
-        leader = self._core.leader
-        if leader is not None and leader != self._node_id:
+        comparison = self._comparisons.get(self._core.leader or "")
+        if comparison is not None and comparison.term == self._core.term:
             # Whoever leads this term: what a snapshot covers is committed.
-            self._answer_append(leader, info.index, info.index + 1, success=True)
+            comparison.index = max(comparison.index, info.index)
+            self._answer_append(comparison.leader, info.index, info.index + 1, success=True)
 
     def installation_failed(self, installation: Installation, *, lacks_room: bool) -> None:
         """It could not be prepared: the leader has to send one from the beginning."""
         assert installation is self.installation
-        self.installation = None
+        self.installation = self._collected = None
         self._snapshots.drop_incoming()
         info = installation.info
         if lacks_room:
@@ -627,7 +712,7 @@ class RaftNode:
             if command[:1] == REGULAR_COMMAND:
                 self._replica.apply(index, command[1:])
             else:
-                self._replica.advance(index, decode_voters(command))
+                self._replica.advance(index, decode_voters(command), decode_cluster_id(command))
             self._core.applied_index = index
             if self._clock() >= slice_end:
                 break

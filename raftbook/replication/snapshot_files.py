@@ -126,17 +126,13 @@ class SnapshotFiles:
     def verify_body(self, info: SnapshotInfo) -> None:
         """SnapshotError where the body does not have the digest that `info` says. O(bytes), in pieces of 1 MiB."""
         name = snapshot_name(info.index, info.term)
-        if self.digest_of_body(name, info) != info.digest:
-            raise self._damage(name, "the digest of its body does not match its header")
-
-    def digest_of_body(self, name: str, info: SnapshotInfo) -> bytes:
-        """The digest of what follows the header in the file `name`, which may not have its final name yet."""
         digest = blake2b(digest_size=DIGEST_BYTES)
         offset = self._body_offset(info)
         while data := self._disk.read(name, offset, _READ_BYTES):
             digest.update(data)
             offset += len(data)
-        return digest.digest()
+        if digest.digest() != info.digest:
+            raise self._damage(name, "the digest of its body does not match its header")
 
     def load(self, info: SnapshotInfo) -> bytes:
         """The body. SnapshotError where it does not have the digest that `info` says."""

@@ -163,17 +163,22 @@ class SnapshotStore(SnapshotFiles):
         if _INCOMING_NAME in self._disk.names():
             self._disk.remove(_INCOMING_NAME)
 
-    def place_incoming(self, info: SnapshotInfo) -> None:
-        """Verifies the incoming file, which is whole, and makes it durable under its name; to be accepted then.
+    def load_incoming(self, info: SnapshotInfo) -> bytes:
+        """The body of the incoming file, which is whole.
 
         O(bytes), and from any thread, as long as nothing else is done with the incoming file. SnapshotError: the body
         does not have the digest announced; it is dropped.
         """
-        if self.digest_of_body(_INCOMING_NAME, info) != info.digest:
+        body = self._disk.read(_INCOMING_NAME, self._body_offset(info))
+        if body_digest(body) != info.digest:
             self.drop_incoming()
             raise SnapshotError(
                 f"the snapshot of entry {info.index} from a peer does not match the digest that was announced"
             )
+        return body
+
+    def place_incoming(self, info: SnapshotInfo) -> None:
+        """Makes the incoming file durable under its name; to be accepted then. From any thread, as `load_incoming`."""
         self._disk.sync(_INCOMING_NAME)
         self._disk.rename(_INCOMING_NAME, snapshot_name(info.index, info.term))
         self._disk.sync_directory()

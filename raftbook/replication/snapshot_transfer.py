@@ -11,9 +11,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from raftbook.errors import NotHeldError, SnapshotError
+from raftbook.errors import NotHeldError, SnapshotError, StorageFullError
+from raftbook.replication.guard import log_conflict
 from raftbook.replication.messages import SnapshotChunk, SnapshotReply
-from raftbook.replication.ordered_log import ReplicatedState
+from raftbook.replication.ordered_log import ReplicatedState, StateReplica
 from raftbook.replication.snapshot_files import MAX_NUMBER, SnapshotInfo
 from raftbook.replication.snapshot_store import SnapshotStore
 
@@ -159,28 +160,46 @@ class Installation:
     To verify and decode a large one takes seconds, in which a member that did nothing else would answer nobody and be
     missed in a vote. So whoever drives the member calls `prepare` elsewhere, and hands the installation back with
     `RaftNode.install` or `RaftNode.installation_failed`. Until then the member goes on with the state that it has.
-
-    `decode` makes of a snapshot's body what `StateReplica.restore` takes.
     """
 
-    def __init__(self, info: SnapshotInfo, store: SnapshotStore, decode: Callable[[bytes], ReplicatedState]) -> None:
+    def __init__(self, info: SnapshotInfo, store: SnapshotStore, replica: StateReplica) -> None:
+        """`replica` has applied all that the member knows to be committed."""
         self.info = info
         self._store = store
-        self._decode = decode
+        self._replica = replica
+        self._watermarks = dict(replica.state.watermarks)
         self._state: ReplicatedState | None = None
-        self.is_placed = False
-        """It is what was announced, and stands under its name: no other transfer would bring anything else."""
+        self._is_as_announced = False
 
     def prepare(self) -> None:
-        """Verify the snapshot, make it durable under its name, and decode it. O(bytes). From any thread, once.
+        """Verify the snapshot, decode it, and make it durable under its name. O(bytes). From any thread, once.
 
         Raises:
             SnapshotError: it is not what was announced, and has been dropped; or it is, and no state can be made of it.
+            LogConflictError: it lacks commands that this member has executed.
             StorageError: the disk refuses.
         """
+        body = self._store.load_incoming(self.info)
+        self._is_as_announced = True
+        state = self._replica.decode(body)
+        self._check_continues(state)
         self._store.place_incoming(self.info)
-        self.is_placed = True
-        self._state = self._decode(self._store.load(self.info))
+        self._state = state
+
+    def may_be_repeated(self, failure: Exception) -> bool:
+        """Whether another transfer can put right what `prepare` has raised."""
+        return isinstance(failure, StorageFullError) or (
+            isinstance(failure, SnapshotError) and not self._is_as_announced
+        )
+
+    def _check_continues(self, state: ReplicatedState) -> None:
+        """The logs have no entry in common that could be compared. But a later state has executed all the same."""
+        for origin, sequence in self._watermarks.items():
+            if state.watermarks.get(origin, 0) < sequence:
+                raise log_conflict(
+                    f"the leader's snapshot of entry {self.info.index} lacks command {origin}/{sequence}, which this "
+                    "node has executed"
+                )
 
     @property
     def state(self) -> ReplicatedState:

@@ -5,8 +5,8 @@ pair, and no ties. Peers may come and go (`set_peers`). A fault of a peer or of 
 more than that: it is logged, and made anew.
 
     dialling end                        accepting end
-    Hello                     ──▶       checks it; on a fault answers Refusal and closes
-    checks it                 ◀──       Hello
+    Hello, ClusterNotice      ──▶       checks them; on a fault answers Refusal and closes
+    checks them               ◀──       Hello, ClusterNotice; closes if the clusters differ
     keep-alive with the       ──▶       established
     epoch of that Hello
     established
@@ -18,7 +18,8 @@ that was dialled by mistake disturbs nothing.
 
 While a cluster's nodes are those of its configuration, nobody else is let in. Where the log names them, two nodes may
 have different parts of it, and so different names and addresses. Then every node of the cluster is let in, and the
-other one of a pair dials as well when it has waited for a while.
+other one of a pair dials as well when it has waited for a while. A node without a log cannot know which of the two is
+the case, so it lets in every node that has one.
 
 | bound | at the bound |
 |---|---|
@@ -41,17 +42,21 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
+from itertools import cycle
 from typing import Final, NamedTuple, TypeVar, cast
 
 from structlog import get_logger
 
 from raftbook.errors import ProtocolError
 from raftbook.listening import Acceptor, ListenAddress, connect_protocol
+from raftbook.replication.binding import why_apart
 from raftbook.replication.frames import HANDSHAKE_EPOCH, HEADER_SIZE_BYTES, KEEP_ALIVE, FrameDecoder, frame_header
 from raftbook.replication.messages import (
+    CLUSTER_ID_VERSION,
     OLDEST_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
     RELEASE_VERSION,
+    ClusterNotice,
     Hello,
     Message,
     Refusal,
@@ -91,6 +96,7 @@ class TransportLimits:
 class State(Enum):
     CONNECTING = "connecting"
     HELLO_EXPECTED = "hello expected"
+    NOTICE_EXPECTED = "notice expected"
     CONFIRMATION_EXPECTED = "confirmation expected"
     ESTABLISHED = "established"
     CLOSED = "closed"
@@ -200,7 +206,7 @@ class PeerConnection(asyncio.Protocol):
         reason = f"the handshake did not finish within {timeout_s} s"
         self._timer = self._loop.call_later(timeout_s, self.close, reason)
         if self.dialled is not None:
-            self._write(HANDSHAKE_EPOCH, encode(self._owner.own_hello(self._epoch, self.protocol_version)))
+            self._greet(self.protocol_version)
         self._owner.connection_opened(self)
 
     def data_received(self, data: bytes) -> None:
@@ -240,27 +246,41 @@ class PeerConnection(asyncio.Protocol):
             if isinstance(message, Refusal):
                 self.is_refused = True
                 self.close(f"it refused the connection: {message.reason}")
-            elif self.state is State.HELLO_EXPECTED:
-                self._hello_received(message)
+            elif self.state is State.HELLO_EXPECTED and isinstance(message, Hello):
+                self.hello = message
+                self.state = State.NOTICE_EXPECTED
+                if not CLUSTER_ID_VERSION <= message.protocol_version <= PROTOCOL_VERSION:
+                    self._greeted(message, None)
+            elif self.state is State.NOTICE_EXPECTED and isinstance(message, ClusterNotice):
+                assert self.hello is not None
+                self._greeted(self.hello, message)
             else:
-                raise ProtocolError("received a second Hello")
+                raise ProtocolError(f"received a {type(message).__name__} at the wrong place of the handshake")
 
-    def _hello_received(self, hello: Hello) -> None:
-        # The first frame of each direction has no epoch, for its receiver has not been heard yet.
+    def _greet(self, protocol_version: int) -> None:
+        """The first frames of each direction have no epoch, for their receiver has not been heard yet."""
+        self._write(HANDSHAKE_EPOCH, encode(self._owner.own_hello(self._epoch, protocol_version)))
+        if protocol_version >= CLUSTER_ID_VERSION:
+            self._write(HANDSHAKE_EPOCH, encode(self._owner.notice()))
+
+    def _greeted(self, hello: Hello, notice: ClusterNotice | None) -> None:
         reason = self._owner.refusal_reason(self, hello)
-        first_epoch = HANDSHAKE_EPOCH if self.dialled is None else hello.epoch
-        if reason is not None:
-            self._write(first_epoch, encode(Refusal(reason[:500])))
+        foreign = None if reason is not None else self._owner.why_foreign(hello.node_id, notice)
+        if foreign is not None and notice is not None and self.dialled is None:
+            # So the other end finds the same. After a Refusal, it would try older versions.
+            self._greet(hello.protocol_version)
+            self.drain_and_close(f"refused: {foreign}")
+        elif reason := reason or foreign:
+            self._write(HANDSHAKE_EPOCH if self.dialled is None else hello.epoch, encode(Refusal(reason[:500])))
             self.drain_and_close(f"refused: {reason}")
-            return
-        self.hello = hello
-        self._peer_epoch = hello.epoch
-        if self.dialled is None:
-            self._write(first_epoch, encode(self._owner.own_hello(self._epoch, hello.protocol_version)))
+        elif self.dialled is None:
+            self._peer_epoch = hello.epoch
+            self._greet(hello.protocol_version)
             self._decoder.expect(epoch=self._epoch, max_payload_size_bytes=self._limits.max_handshake_size_bytes)
             self.state = State.CONFIRMATION_EXPECTED
         else:
-            self._write(first_epoch, KEEP_ALIVE)
+            self._peer_epoch = hello.epoch
+            self._write(hello.epoch, KEEP_ALIVE)
             self._establish()
 
     def _establish(self) -> None:
@@ -324,6 +344,9 @@ _random: Final = secrets.SystemRandom()
 
 _STRANGER_LOG_INTERVAL_S: Final = 1.0
 _LISTEN_BACKLOG: Final = 1024
+_FOREIGN_KEPT_S: Final = 3.0
+"""Longer than a node takes to dial again."""
+_FAULTS_KEPT: Final = 4
 
 Waiting = TypeVar("Waiting", PeerConnection, asyncio.Task[None])
 
@@ -341,10 +364,10 @@ class TlsContexts(NamedTuple):
 class TcpPeerTransport:
     """The PeerTransport (messages.py) between processes.
 
-    `fresh` says whether this node's log is empty, `feature_level` which level its exchange has; both are asked at
-    every handshake. The callbacks run on the loop that `start` ran on, for each peer in strict order: connected,
-    messages, disconnected. `peers` are those of the configuration; after `set_peers` they may also be about nodes
-    that are no peers. A ProtocolError that `on_message` raises ends that connection; any other exception goes to
+    `fresh` and `notice` are what this node says in a handshake, and `feature_level` is the level of its exchange. All
+    are asked at every handshake. The callbacks run on the loop that `start` ran on, for each peer in strict order:
+    connected, messages, disconnected. `peers` are those of the configuration; after `set_peers` they may also be about
+    nodes that are no peers. A ProtocolError that `on_message` raises ends that connection; any other exception goes to
     the loop's exception handler, where the node halts. `listener` is a socket that is bound to `listen_address`
     already, where the node has one.
     """
@@ -365,6 +388,7 @@ class TcpPeerTransport:
         tls: TlsContexts | None = None,
         listener: socket.socket | None = None,
         feature_level: Callable[[], int] = lambda: 1,
+        notice: Callable[[], ClusterNotice] = ClusterNotice,
     ) -> None:
         assert node_id not in peers, "peers are the other nodes"
         self._node_id = node_id
@@ -372,11 +396,14 @@ class TcpPeerTransport:
         self._start_number = start
         self._listen_address = listen_address
         self._listener = listener
-        self._peers = dict(peers)
+        self._peers: dict[str, tuple[Address, ...]] = {peer: (address,) for peer, address in peers.items()}
         self._is_configured = True
         """The peers are those of the configuration, so nobody else is let in."""
         self._fresh = fresh
         self._feature_level = feature_level
+        self.notice = notice
+        self._foreign: dict[str, tuple[str, float]] = {}
+        """By node of another cluster, the oldest first: why it was kept out, and when."""
         self._on_connected = on_connected
         self._on_disconnected = on_disconnected
         self.on_message = on_message
@@ -396,7 +423,8 @@ class TcpPeerTransport:
         """What `connected` says; None where that is to be found out anew."""
         self._newest: tuple[Message | None, bytes] = (None, b"")
         """What was encoded last."""
-        self._last_fault: dict[str, str] = {}
+        self._faults: dict[str, list[str]] = {}
+        """By peer: the last reasons that were logged since it was connected."""
         self._stranger_faults_unlogged = 0
         self._stranger_fault_logged_at_s = float("-inf")
 
@@ -415,8 +443,8 @@ class TcpPeerTransport:
             raise address.failure(error) from error
         self._dial_peers()
 
-    def set_peers(self, peers: Mapping[str, Address]) -> None:
-        """The nodes to connect to, as the log names them. Before `start` or at any time after it.
+    def set_peers(self, peers: Mapping[str, tuple[Address, ...]]) -> None:
+        """The nodes to connect to, each with the addresses to try in turn. Before `start` or at any time after it.
 
         No connection ends by this, since one end may know sooner than the other. For the same reason, any node of the
         cluster is let in from now on.
@@ -430,9 +458,9 @@ class TcpPeerTransport:
             self._dial_peers()
 
     def _dial_peers(self) -> None:
-        for peer, address in sorted(self._peers.items()):
+        for peer, addresses in sorted(self._peers.items()):
             if peer not in self._diallers and (self._node_id < peer or not self._is_configured):
-                self._diallers[peer] = asyncio.create_task(self._keep_connected(peer, address), name=f"dial {peer}")
+                self._diallers[peer] = asyncio.create_task(self._keep_connected(peer, addresses), name=f"dial {peer}")
 
     @property
     def listen_port(self) -> int:
@@ -448,6 +476,12 @@ class TcpPeerTransport:
                 sorted(peer for peer, end in self._established.items() if end.state is State.ESTABLISHED)
             )
         return self._connected
+
+    @property
+    def foreign(self) -> dict[str, str]:
+        """The nodes of other clusters of this name that were met lately, each with why it was kept out."""
+        since_s = self._loop.time() - _FOREIGN_KEPT_S
+        return {node: reason for node, (reason, met_at_s) in self._foreign.items() if met_at_s >= since_s}
 
     def send(self, peer: str, message: Message) -> bool:
         connection = self._established.get(peer)
@@ -530,27 +564,29 @@ class TcpPeerTransport:
 
     # Dialling.
 
-    async def _keep_connected(self, peer: str, address: Address) -> None:
+    async def _keep_connected(self, peer: str, addresses: tuple[Address, ...]) -> None:
         limits = self._limits
         delay_s = limits.redial_min_delay_s
-        protocol_version = PROTOCOL_VERSION
-        while True:
-            if not self._node_id < peer:
-                await asyncio.sleep(limits.wait_to_be_dialled_s * _random.uniform(0.5, 1.0))
-            accepted = self._established.get(peer)
-            if accepted is not None:
-                await accepted.ended.wait()
-                continue
-            connection = await self._dial(peer, address, protocol_version)
-            protocol_version = PROTOCOL_VERSION
-            if connection is not None:
+        may_be_dialled = peer < self._node_id
+        for address in cycle(addresses):  # Without any, the peer has to dial.
+            while may_be_dialled or peer in self._established:
+                if peer in self._established:
+                    await self._established[peer].ended.wait()
+                if peer < self._node_id:
+                    await asyncio.sleep(limits.wait_to_be_dialled_s * _random.uniform(0.5, 1.0))
+                may_be_dialled = False
+            for protocol_version in range(PROTOCOL_VERSION, OLDEST_PROTOCOL_VERSION - 1, -1):
+                connection = await self._dial(peer, address, protocol_version)
+                if connection is None:
+                    break
                 await connection.ended.wait()
-                if _may_speak_an_older_version(connection):
-                    protocol_version = connection.protocol_version - 1
-                    continue
-                if self._loop.time() - connection.established_at_s >= limits.redial_max_delay_s:
+                connected_s = self._loop.time() - connection.established_at_s
+                may_be_dialled = connected_s >= 0
+                if connected_s >= limits.redial_max_delay_s:
                     delay_s = limits.redial_min_delay_s
-            await asyncio.sleep(delay_s * _random.uniform(0.5, 1.0))
+                if not _may_speak_an_older_version(connection):
+                    break
+            await asyncio.sleep(delay_s * _random.uniform(0.5, 1.0) / len(addresses))
             delay_s = min(2 * delay_s, limits.redial_max_delay_s)
 
     async def _dial(self, peer: str, address: Address, protocol_version: int) -> PeerConnection | None:
@@ -602,7 +638,9 @@ class TcpPeerTransport:
     def refusal_reason(self, connection: PeerConnection, hello: Hello) -> str | None:
         """Why this node cannot accept `hello`, in words that say what to do; None if it can."""
         own, other, dialled, level = self._node_id, hello.node_id, connection.dialled, self._feature_level()
-        if other not in self._peers and not self._is_configured:
+        may_know_more = not hello.fresh and (self._fresh() or self.notice().binding is not None)
+        is_closed = self._is_configured and not may_know_more
+        if other not in self._peers and not is_closed:
             unknown = self._established.keys() - self._peers.keys() - {other}
             if len(unknown) >= self._limits.max_unknown_nodes:
                 return f"node {own} is connected to too many nodes that it does not know: {sorted(unknown)}"
@@ -627,11 +665,11 @@ class TcpPeerTransport:
                 f"both ends of the connection are node {own}: give every node its own id and peer address, and start "
                 "each node only once"
             )
-        if self._is_configured and other not in self._peers:
+        if is_closed and other not in self._peers:
             return f"node {other} is not in the configuration of node {own}: give all nodes the same configuration"
         if dialled is not None and other != dialled:
             return f"node {other} answered at the address of node {dialled}: check the peer addresses"
-        if self._is_configured and dialled is None and own < other:
+        if is_closed and dialled is None and own < other:
             return (
                 f"node {other} connected to node {own}, but the node with the smaller id must open the connection: "
                 "check the peer addresses"
@@ -639,6 +677,16 @@ class TcpPeerTransport:
         if self._tls and other not in connection.certified_names():
             return f"the certificate of node {other} does not contain its id: create one with the DNS name {other}"
         return None
+
+    def why_foreign(self, peer: str, notice: ClusterNotice | None) -> str | None:
+        """Why a node that has passed `refusal_reason` belongs to another cluster; None if nothing says so."""
+        reason = why_apart(self._node_id, self.notice(), peer, notice)
+        self._foreign.pop(peer, None)
+        if reason is not None:
+            self._foreign[peer] = (reason, self._loop.time())
+            if len(self._foreign) > self._limits.max_unknown_nodes:
+                del self._foreign[next(iter(self._foreign))]
+        return reason
 
     def connection_established(self, connection: PeerConnection, hello: Hello) -> None:
         peer = hello.node_id
@@ -649,7 +697,7 @@ class TcpPeerTransport:
             self._on_disconnected(peer)
         self._established[peer] = connection
         self._connected = None
-        self._last_fault.pop(peer, None)
+        self._faults.pop(peer, None)
         self._log.info(
             "peer_connected", peer=peer, start=hello.start, fresh=hello.fresh, dialled=bool(connection.dialled)
         )
@@ -674,9 +722,10 @@ class TcpPeerTransport:
     # Logging that a peer or a stranger cannot flood.
 
     def _peer_failed(self, peer: str, reason: str) -> None:
-        """Log why a peer cannot be connected to, once for each reason in turn."""
-        if self._last_fault.get(peer) != reason:
-            self._last_fault[peer] = reason
+        """Log why a peer cannot be connected to, once for each reason."""
+        logged = self._faults.get(peer, [])
+        if reason not in logged:
+            self._faults[peer] = [*logged, reason][-_FAULTS_KEPT:]
             self._log.warning("peer_not_connected", peer=peer, reason=reason)
 
     def _stranger_failed(self, source: str, claimed_node_id: str | None, reason: str) -> None:

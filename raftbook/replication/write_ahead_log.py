@@ -6,7 +6,8 @@ The log is a chain of records (log_records.py has their bytes) in segments `log-
 |---|---|
 | SEGMENT: version, cluster, node, number, `starts_anew`, LogState so far | first; synced under another name |
 | ENTRY, TRUNCATE, VOTE, VOTER, RESET | batch after batch, one `fdatasync` each |
-| MARK | after each batch once it is synced; itself synced with the next batch |
+| MARK, empty | after each batch once it is synced; itself synced with the next batch |
+| MARK with commit index and binding | after SEGMENT, and in a batch if they have changed |
 | COMPACT | before segments that a snapshot covers are removed |
 
 The header of a segment holds the whole state before it, so the segments before it can go at any time. With
@@ -23,10 +24,10 @@ add up to, and the chain of checksums must run through. Then:
 Two things look like a torn tail though they are damage, since nothing whole is left that says otherwise: the last
 segment's end is cut off by someone, or the very last batch is damaged and the MARK after it was lost with the power.
 
-**Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `reset`, `take_batch`,
-`mark_durable`) only touches memory. The worker side (`write_batch`, `compact`) blocks; one call at a time, on any
-thread. They share `durable_index` and `durable_position` alone. A StorageError on the worker side ends the process:
-after a failed sync nothing is known about the file.
+**Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `record_commit`, `bind`,
+`reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `compact`) blocks; one call
+at a time, on any thread. They share `durable_index` and `durable_position` alone. A StorageError on the worker side
+ends the process: after a failed sync nothing is known about the file.
 """
 
 from __future__ import annotations
@@ -87,6 +88,8 @@ class WriteAheadLog:
         self.position = 0
         self.durable_position = 0
         self.durable_index = image.state.last_index
+        self.commit_index = image.state.commit_index
+        """The owner raises it. It goes to the disk with the next batch, but causes none: see `record_commit`."""
         self._disk = disk
         self._identity = identity
         self._segment_size_bytes = segment_size_bytes
@@ -169,6 +172,7 @@ class WriteAheadLog:
         self._add(Record(RecordKind.TRUNCATE, index))
         self.durable_index = min(self.durable_index, index - 1)
         self._under_way_index = min(self._under_way_index, index - 1)
+        self.commit_index = min(self.commit_index, index - 1)
 
     def record_vote(self, term: int, voted_for: str | None) -> None:
         """The node's term and whom it voted for in it. The term never falls, and within it a vote stays."""
@@ -178,6 +182,15 @@ class WriteAheadLog:
         """Whether the node takes part in elections."""
         self._add(Record(RecordKind.VOTER, 0, 0, b"\x01" if voter else b"\x00"))
 
+    def record_commit(self) -> None:
+        """Write `commit_index` if it has risen, also if nothing else waits."""
+        if self.commit_index > self._state.commit_index:
+            self._add(Record(RecordKind.MARK, self.commit_index))
+
+    def bind(self, binding: bytes) -> None:
+        """The node belongs to this cluster (binding.py)."""
+        self._add(Record(RecordKind.MARK, 0, 0, binding))
+
     def reset(self, base_index: int, base_term: int) -> None:
         """The log starts anew after a snapshot from a peer, which is durable already.
 
@@ -185,6 +198,7 @@ class WriteAheadLog:
         contradicts it, is to be reset again.
         """
         self._add(Record(RecordKind.RESET, base_index, base_term))
+        self.commit_index = self._state.commit_index
         self.durable_index = self._under_way_index = base_index
         self._reset_position = self.position
 
@@ -198,6 +212,7 @@ class WriteAheadLog:
         assert self._under_way is None, "a batch is under way already"
         if not self._waiting:
             return None
+        self.record_commit()
         self._under_way = Batch(self._waiting, self.position)
         self._under_way_index = self._state.last_index
         self._waiting = []

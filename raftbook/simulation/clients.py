@@ -14,7 +14,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from raftbook.errors import BusyError, NotEnabledError, StorageFullError
+from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
 from raftbook.simulation.cluster import SimulatedCluster
 from raftbook.simulation.node import SimulatedNode
 from raftbook.simulation.workload import OrderFlow
@@ -155,7 +155,7 @@ def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
     node.checks.submissions += len(commands)
     try:
         return node.enter(commands)
-    except (BusyError, StorageFullError, NotEnabledError):
+    except (BusyError, StorageFullError, NotEnabledError, MajorityNeededError):
         return None
 
 

@@ -52,6 +52,7 @@ class ClusterSettings(NamedTuple):
     segment_size_bytes: int = SEGMENT_SIZE_BYTES
     storage_margin_bytes: int = 4_000
     release: Release = Release("simulated", NEWEST_LEVEL)
+    cluster_id: str | None = None
     earlier_releases: int = 0
     """So many nodes begin with a release that does not know the newest feature level."""
     clock_drift: float = 0.0

@@ -32,10 +32,10 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.invariants import check_money
 from raftbook.member.member import CONFIGURATION_ORIGIN
-from raftbook.replication.journal import Journal, ListedVoters
+from raftbook.replication.binding import decode_cluster_id
+from raftbook.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.replication.membership import decode_voters, is_majority
 from raftbook.replication.messages import AppendEntries, CommitNotice, Message
-from raftbook.replication.raft_core import REGULAR_COMMAND
 from raftbook.simulation.node import MAX_CLOCK_ERROR_NS
 from raftbook.simulation.pasts import Pasts
 from raftbook.simulation.replay import Decided, InvariantError, replay, require
@@ -144,6 +144,7 @@ class Invariants:
             leader = self.leaders.setdefault(raft.term, name)
             require(leader == name, f"{leader} and {name} both lead term {raft.term}")
             require(name in raft.voters, f"{name} leads, though only {raft.voters} vote")
+            self._committed(node, raft.commit_index)
         if journal.newest_list is not seen.voters:
             self._voters_changed(node, seen.voters, journal.newest_list)
             seen.voters = journal.newest_list
@@ -304,7 +305,8 @@ class Invariants:
 def _decided(journal: Journal, index: int) -> Decided:
     term, command = journal.term_at(index), journal.command_at(index)
     assert term is not None
-    return Decided(term, command[1:] if command[:1] == REGULAR_COMMAND else None, decode_voters(command))
+    entry = command[1:] if command[:1] == REGULAR_COMMAND else None
+    return Decided(term, entry, decode_voters(command), decode_cluster_id(command))
 
 
 def _holds(journal: Journal, index: int, term: int | None) -> bool:

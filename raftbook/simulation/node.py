@@ -282,7 +282,7 @@ class SimulatedNode:
     def hello(self, peer: SimulatedNode) -> Hello:
         """What it says to `peer`."""
         version = min(self.protocol_version, peer.protocol_version)
-        return Hello(version, CLUSTER_NAME, self.node_id, self._start_ns, self.raft.is_fresh, 1)
+        return Hello(version, CLUSTER_NAME, self.node_id, self._start_ns, self.member.identity.is_fresh, 1)
 
     def clock(self) -> float:
         """Its monotonic clock, which may run too fast or too slow."""

@@ -73,6 +73,10 @@ class WatchedReplica:
 
     # What the log does.
 
+    @property
+    def state(self) -> ReplicatedState:
+        return self._replica.state
+
     def apply(self, index: int, entry: bytes) -> None:
         node = self._node
         node.crash_point("apply")
@@ -89,10 +93,10 @@ class WatchedReplica:
             if answer is not None:
                 answer(execution)
 
-    def advance(self, index: int, voters: Voters | None) -> None:
+    def advance(self, index: int, voters: Voters | None, cluster_id: str | None) -> None:
         node = self._node
         node.checks.entry_comes(node, index, None)
-        self._replica.advance(index, voters)
+        self._replica.advance(index, voters, cluster_id)
         node.checks.entry_applied(node, index, EntryResult(index, node.state.exchange.time))
 
     def decode(self, body: bytes) -> ReplicatedState:
@@ -253,7 +257,7 @@ class SimulatedWriters:
         try:
             installation.prepare()
         except (SnapshotError, StorageFullError) as error:
-            if installation.is_placed:
+            if not installation.may_be_repeated(error):
                 raise
             self._node.note(f"could not install a snapshot: {error.code}")
             self._member.raft.installation_failed(installation, lacks_room=isinstance(error, StorageFullError))

@@ -22,9 +22,9 @@ from raftbook.member import member
 from raftbook.member.clocks import Clocks
 from raftbook.member.gossip import Gossip
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication import log_records, raft_node, write_ahead_log
+from raftbook.replication import log_records, write_ahead_log
 from raftbook.replication.elections import Standing
-from raftbook.replication.guard import Mismatch, Verified
+from raftbook.replication.guard import Comparison, Verified
 from raftbook.replication.journal import Journal, ListedVoters
 from raftbook.replication.log_records import SegmentReader
 from raftbook.replication.log_segments import LogImage
@@ -150,25 +150,26 @@ def _remedy(
     return register
 
 
-@_remedy("only a conflict truncates", PYSYNCOBJ, raft_node, "review_append")
-def _truncating_review(review_append: Any, log: Journal, *arguments: Any) -> Mismatch | Verified:
+@_remedy("only a conflict truncates", PYSYNCOBJ, Comparison, "review_append")
+def _truncating_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
     """Passes everything on, so the core cuts the log after `previous` even without a conflict."""
-    review: Mismatch | Verified = review_append(log, *arguments)
-    _, previous, _, entries = arguments
-    if isinstance(review, Mismatch) or previous[0] < log.base_index:
+    review = review_append(comparison, *arguments)
+    previous, _, entries = arguments
+    if not isinstance(review, Verified) or previous[0] < comparison._log.base_index:
         return review
     fresh = [(command, previous[0] + 1 + offset, term) for offset, (term, command) in enumerate(entries)]
     return Verified(review.verified_index, review.commit_index, previous, fresh)
 
 
-@_remedy("nothing is committed that was not compared", PYSYNCOBJ, raft_node, "review_append")
-def _committing_review(review_append: Any, log: Journal, *arguments: Any) -> Mismatch | Verified:
+@_remedy("nothing is committed that was not compared", PYSYNCOBJ, Comparison, "review_append")
+def _committing_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
     """Believes the leader's commit index over entries that nobody compared."""
-    review: Mismatch | Verified = review_append(log, *arguments)
-    _, _, leader_commit_index, _ = arguments
-    if isinstance(review, Mismatch):
+    review = review_append(comparison, *arguments)
+    _, leader_commit_index, _ = arguments
+    if not isinstance(review, Verified):
         return review
-    return review._replace(commit_index=min(leader_commit_index, max(log.last_index, review.verified_index)))
+    last_index = max(comparison._log.last_index, review.verified_index)
+    return review._replace(commit_index=min(leader_commit_index, last_index))
 
 
 @_remedy("no more is acknowledged than was compared", PYSYNCOBJ, RaftNode, "_answer_append")

@@ -30,11 +30,12 @@ def require(holds: object, message: str) -> None:
 
 
 class Decided(NamedTuple):
-    """An entry that was applied. `entry` is None for a leader's no-op, and for a list of `voters`."""
+    """An entry that was applied. `entry` is None for a leader's no-op, a list of `voters` and a `cluster_id`."""
 
     term: int
     entry: bytes | None
     voters: tuple[str, ...] | None = None
+    cluster_id: str | None = None
 
 
 def replay(
@@ -50,9 +51,9 @@ def replay(
     state, naive = StateMachine(), NaiveExchange()
     executions: dict[tuple[str, int], Execution] = {}
     events: Counter[str] = Counter()
-    for index, (_, raw_entry, voters) in sorted(log.items()):
+    for index, (_, raw_entry, voters, cluster_id) in sorted(log.items()):
         if raw_entry is None:
-            state.advance(index, voters)
+            state.advance(index, voters, cluster_id)
             continue
         entry = decode_entry(raw_entry)
         expected = [] if entry is None else naive.apply(index, entry)

@@ -28,7 +28,7 @@ from raftbook.client import connect
 from raftbook.errors import ConfigError
 from raftbook.json_format import report_to_json
 from raftbook.offline import LogEntry
-from raftbook.replication.raft_core import REGULAR_COMMAND
+from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder

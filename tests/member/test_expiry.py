@@ -8,6 +8,7 @@ import pytest
 
 from raftbook.member.member import Member, MemberSettings
 from raftbook.member.storage_folder import StorageFolder
+from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.replication.syncobj import use_clock
 from raftbook.simulation.disk import SimulatedDisk
@@ -51,7 +52,11 @@ class Alone:
             clock=lambda: Alone.now_s,
             wall_clock_ns=lambda: self.wall_ns,
             random_source=random.Random(1),
-            settings=MemberSettings(founding_commands=(encode_command(ACME),), sequencer=SequencerLimits(**limits)),
+            settings=MemberSettings(
+                raft=RaftSettings(founding_wait_s=0),
+                founding_commands=(encode_command(ACME),),
+                sequencer=SequencerLimits(**limits),
+            ),
         )
 
     def send(self, peer, message):

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.errors import NodeRemovedError, StateDivergedError
+from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError
 from raftbook.replication.membership import decode_voters
 from raftbook.replication.messages import NodeReport
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation import invariants
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.vocabulary import encode_command
-from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode
+from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode, Tick
 from tests.simulation.test_full_disks import empty, fill
 
 if TYPE_CHECKING:
@@ -45,6 +45,21 @@ def lists_of(node: SimulatedNode) -> list[tuple[str, ...]]:
     journal = node.journal
     commands = (journal.command_at(index) for index in range(journal.base_index + 1, journal.last_index + 1))
     return [voters for voters in map(decode_voters, commands) if voters is not None]
+
+
+def test_a_removal_that_would_leave_no_working_majority_is_refused():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        healthy, dead = cluster.others(leader)
+        dead.kill()
+        cluster.run_for(1.0)
+        for node in (leader, healthy):
+            with pytest.raises(MajorityNeededError, match=f"first bring back or remove {dead.node_id}"):
+                leader.enter([RemoveNode(node.node_id)])
+        enter(cluster, RemoveNode(dead.node_id))
+        wait_for_voters(cluster, *sorted((leader.node_id, healthy.node_id)))
+        enter(cluster, RemoveNode(healthy.node_id))
+        wait_for_voters(cluster, leader.node_id)
 
 
 def test_as_long_as_nobody_joins_or_leaves_the_log_has_no_list():
@@ -180,7 +195,7 @@ def test_a_node_that_was_removed_and_added_again_while_it_was_away_goes_on():
 
 
 @pytest.mark.parametrize("snapshot_entries", [10**9, 10])
-@pytest.mark.parametrize("entries", [0, 5])
+@pytest.mark.parametrize("entries", [1, 5])
 def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snapshot_entries, monkeypatch):
     """It founded the cluster alone, and others joined. It starts with an empty disk, and reaches nobody at first."""
     monkeypatch.setattr(invariants, "require", lambda *_: None)
@@ -204,8 +219,9 @@ def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snaps
         founder.start()
         cluster.wait(lambda: founder.raft.ready_to_propose)
         for _ in range(entries):
-            founder.propose(b"another order")
+            founder.enter([Tick()])
+            cluster.run_for(0.1)
         cluster.run_for(1.0)
         cluster.network.heal_all()
         cluster.wait(lambda: not founder.is_running)
-        assert isinstance(founder.failure, StateDivergedError)
+        assert isinstance(founder.failure, LogConflictError)

@@ -115,7 +115,7 @@ FAULTS = [
         "[cluster]",
         "[raft]\nzzz = 1\n[cluster]",
         "tiny.toml: [raft] zzz: there is no such key; known names: heartbeat_s, election_timeout_min_s, "
-        "election_timeout_max_s, fallback_timeout_s",
+        "election_timeout_max_s, fallback_timeout_s, founding_wait_s",
         id="key like no other",
     ),
     pytest.param(

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.node.known_nodes import KeptNodes, known_nodes
+from raftbook.node.config_file import load_config
+from raftbook.node.known_nodes import KeptNodes, founders_of, known_nodes
+from raftbook.replication.messages import Binding
 from raftbook.simulation.disk import SimulatedDisk
 from raftbook.vocabulary.records import NodeRecord
 from tests.support.direct_service import make_config
@@ -48,4 +50,26 @@ def test_a_node_whose_address_cannot_exist_is_a_member_that_nobody_connects_to()
     wrong = FIRST._replace(node_id="n4", peer_address="127.0.0.1:90389")
     known = known_nodes(make_config(), "n1", {record.node_id: record for record in (FIRST, third, wrong)})
     assert known.members == (FIRST, third, wrong)
-    assert known.peers == {"n3": ("127.0.0.1", 7103)}
+    assert known.peers == {"n3": (("127.0.0.1", 7103),), "n4": ()}
+
+
+def test_a_node_is_dialled_at_its_addresses_in_the_log_and_in_the_configuration():
+    table = {"n1": FIRST, "n2": FIRST._replace(node_id="n2", peer_address="127.0.0.1:9102")}
+    known = known_nodes(load_config("local-3", {}), "n1", table)
+    assert known.peers == {"n2": (("127.0.0.1", 9102), ("127.0.0.1", 7102))}
+
+
+def test_a_recovered_node_dials_only_those_of_its_configuration_and_those_added_since():
+    table = {
+        f"n{number}": FIRST._replace(node_id=f"n{number}", peer_address=f"127.0.0.1:910{number}", added_at=added_at)
+        for number, added_at in ((1, 2), (2, 2), (4, 30), (5, 50))
+    }
+    known = known_nodes(load_config("local-3", {}), "n1", table, Binding("a" * 32, 40, is_recovered=True))
+    assert known.peers == {"n2": (("127.0.0.1", 7102),), "n4": (), "n5": (("127.0.0.1", 9105),)}
+
+
+def test_the_founders_are_those_of_the_log_whatever_the_configuration_says():
+    alone = load_config("single", {})
+    table = {"n1": FIRST, "n2": SECOND, "n3": FIRST._replace(node_id="n3")}
+    assert founders_of(alone, table) == ("n1", "n3")
+    assert founders_of(alone, {}) == ("n1",)

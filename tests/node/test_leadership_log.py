@@ -45,7 +45,7 @@ def test_every_node_tells_who_leads_and_the_old_leader_why_it_does_not(happens, 
                 for node, log in logs.items():
                     log.observe(node.raft)
 
-        pass_time(2.0)
+        pass_time(4.0)
         leader = cluster.settle()
         assert [line.pop("log_level") for line in lines] == ["info"] * 3
         assert (

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from raftbook.errors import DamagedLogError, DataFolderError
 from raftbook.node.config_file import load_config
 from raftbook.node.repair import vote_alone
 from raftbook.offline import StoredNode
+from raftbook.replication.messages import Binding
 from tests.offline.written_node import ACME, WrittenNode
 
 THREE = load_config("local-3", {})
+THREE = replace(THREE, nodes=tuple(replace(node, peer_address="127.0.0.1:1") for node in THREE.nodes))
+"""Nobody answers at these addresses."""
 
 
 @pytest.fixture
@@ -30,10 +34,19 @@ def lists_of_voters(node):
 
 def test_the_only_vote_is_an_entry_of_a_new_term(node, tmp_path):
     node.close()
-    assert vote_alone(THREE, "n1", tmp_path, accept_loss=False) == 5
+    assert vote_alone(THREE, "n1", tmp_path, accept_loss=False) == (5, None)
     assert lists_of_voters(node) == []
-    assert vote_alone(THREE, "n1", tmp_path, accept_loss=True) == 5
+    assert vote_alone(THREE, "n1", tmp_path, accept_loss=True).last_index == 5
     assert lists_of_voters(node) == [(6, 2, ("n1",))]
+
+
+def test_each_recovery_makes_a_new_id_and_remembers_the_old_one(node, tmp_path):
+    node.close()
+    first, second = (vote_alone(THREE, "n1", tmp_path, accept_loss=True).cluster_id for _ in range(2))
+    assert first != second
+    with StoredNode.open(node.folder) as stored:
+        assert stored.binding == Binding(second, 7, is_recovered=True, earlier_ids=(first,))
+        assert stored.known_committed_index == 7
 
 
 def test_a_running_node_is_refused(node, tmp_path):

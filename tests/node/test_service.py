@@ -14,7 +14,7 @@ from raftbook.errors import NotEnabledError, NotReadyError, StorageFullError
 from raftbook.member.releases import BEFORE_LEVELS
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node import service as service_module
-from raftbook.node.config import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig
+from raftbook.node.config import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, RaftConfig
 from raftbook.node.service import ENCODED_AT_ONCE, NodeService
 from raftbook.replication.disk import FileDisk
 from raftbook.replication.messages import PROTOCOL_VERSION, AppendEntries, Hello, NodeReport
@@ -40,6 +40,7 @@ class Peers:
     def __init__(self) -> None:
         self.connected: tuple[str, ...] = ()
         self.sent: list[tuple[str, Message]] = []
+        self.foreign: dict[str, str] = {}
 
     def send(self, peer: str, message: Message) -> bool:
         self.sent.append((peer, message))
@@ -50,7 +51,7 @@ class Peers:
 
     def flush(self) -> None: ...
 
-    def set_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
+    def set_peers(self, peers: Mapping[str, tuple[tuple[str, int], ...]]) -> None:
         self.peers = peers
 
 
@@ -81,6 +82,7 @@ def make_service(
     config = Config(
         cluster=ClusterConfig(name="test", data_dir=str(folder), durability=Durability.OS),
         nodes=nodes,
+        raft=RaftConfig(founding_wait_s=0),
         instruments=(AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0)),),
         limits=LimitsConfig(**{"storage_reserve_bytes": 1 << 20, **limits}),
     )
@@ -317,6 +319,7 @@ async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_
         service, _peers, failures = make_service(tmp_path / "n1", 1)
         service.start()
         await service.submit([ORDER], wait_s=5.0)
+        await service.history.stop()  # It would give room back.
         disk = service._folder.disk
         assert disk.reserve_bytes() == 1 << 20
         service._snapshots.writer.start(1, 1, lambda: time.sleep(30) or b"")
@@ -366,13 +369,15 @@ async def test_what_needs_another_feature_level_is_not_taken(tmp_path):
 
 async def test_a_node_that_votes_alone_halts_when_it_meets_a_node_that_its_log_should_name(tmp_path):
     """Its disk was replaced: it has founded a new cluster, while the old one lives on."""
-    service, _peers, failures = make_service(tmp_path, 1)
+    service, peers, failures = make_service(tmp_path, 1)
     service.start()
     await service.submit([ORDER], wait_s=5.0)
     service.on_connected("n2", Hello(PROTOCOL_VERSION, "test", "n2", 1, fresh=True, epoch=1))
+    service.on_message("n2", NodeReport(0, "observer", None, 0, 0, 0, 0, "", ready=False, storage_full=False))
     assert not failures, "it is new, and waits to be added"
-    service.on_connected("n3", Hello(PROTOCOL_VERSION, "test", "n3", 1, fresh=False, epoch=1))
-    assert "`raftbook node join URL --id n1` with the URL of n3" in str(failures[0])
+    peers.foreign["n3"] = "it has another id"
+    await wait_until(lambda: failures)
+    assert "n1 has the only vote, but has never heard of n3, which has a log" in str(failures[0])
     await service.stop()
 
 
@@ -381,6 +386,7 @@ async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, mo
     alone.start()
     await alone.submit([ORDER], wait_s=5.0)
     await alone.stop()
+    StorageFolder(FileDisk(tmp_path, "os"), "test", "n1", 2).begin_anew("a" * 32, ("n1", "n2"))
     monkeypatch.setattr(service_module, "REPORTS_UNTIL_ADDED", 1)
     with capture_logs() as logs:
         service, _peers, failures = make_service(tmp_path, 2)
@@ -400,5 +406,5 @@ async def test_a_node_that_nobody_has_added_says_how(tmp_path, monkeypatch):
         await service.stop()
     (waiting,) = [entry for entry in logs if "waits until it is added" in entry["event"]]
     assert "raftbook cluster add-node n1 --peer-address 127.0.0.1:7101 --api-address 127.0.0.1:8101" in waiting["fix"]
-    assert peers.peers == {"n2": ("127.0.0.1", 7102)}
+    assert peers.peers == {"n2": (("127.0.0.1", 7102),)}
     assert not failures

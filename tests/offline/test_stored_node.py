@@ -17,9 +17,9 @@ from raftbook.offline import (
     node_to_json,
     state_to_json,
 )
+from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.replication.log_records import HEADER_BYTES
 from raftbook.replication.membership import encode_voters
-from raftbook.replication.raft_core import REGULAR_COMMAND
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.commands import CancelOrder, Malformed, Tick
 from raftbook.vocabulary.types import TimeInForce

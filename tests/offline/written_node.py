@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from raftbook.history.store import Store
 from raftbook.replication.disk import FileDisk
+from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.replication.membership import decode_voters
-from raftbook.replication.raft_core import REGULAR_COMMAND
 from raftbook.replication.snapshot_store import SnapshotStore
 from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
 from raftbook.state_machine import StateMachine

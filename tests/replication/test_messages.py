@@ -14,10 +14,13 @@ from raftbook.errors import ProtocolError
 from raftbook.replication.messages import (
     AppendEntries,
     AppendReply,
+    Binding,
+    ClusterNotice,
     CommitNotice,
     Handshake,
     Hello,
     IntakeDelta,
+    LogReminder,
     Message,
     NodeReport,
     RawRunMessage,
@@ -40,6 +43,7 @@ POSITIVES = st.integers(1, 2**63 - 1)
 BYTES = st.binary(max_size=50)
 NODE_IDS = st.from_regex(r"[A-Za-z0-9._:\-]{1,36}", fullmatch=True)
 RUNS = st.builds(RawRunMessage, NODE_IDS, POSITIVES, st.lists(BYTES, min_size=1, max_size=4).map(tuple))
+CLUSTER_IDS = st.binary(min_size=16, max_size=16).map(bytes.hex)
 MESSAGES = st.one_of(
     st.builds(
         AppendEntries,
@@ -75,6 +79,12 @@ MESSAGES = st.one_of(
     st.builds(CommitNotice, NATURALS, NATURALS),
     st.builds(WallClock, NATURALS),
     st.builds(Release, st.text(max_size=64), st.integers(1, 2**63 - 1)),
+    st.builds(LogReminder, NATURALS),
+    st.builds(
+        ClusterNotice,
+        st.none() | st.builds(Binding, CLUSTER_IDS, POSITIVES, st.booleans(), st.tuples(CLUSTER_IDS)),
+        NATURALS,
+    ),
 )
 HANDSHAKES = st.one_of(
     st.builds(Hello, NATURALS, st.text(min_size=1, max_size=64), NODE_IDS, NATURALS, st.booleans(), POSITIVES),
@@ -101,8 +111,8 @@ def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
 
 
 def test_tags_are_part_of_the_protocol() -> None:
-    tags = [kind.__struct_config__.tag for kind in (*get_args(Handshake), *get_args(Message))]
-    assert tags == list(range(1, 18))
+    tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message))]
+    assert tags == list(range(1, 20))
 
 
 @given(st.binary(max_size=200))

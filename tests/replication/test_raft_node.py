@@ -406,6 +406,8 @@ class TestReplication:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
             follower.kill()
+            follower.wipe()
+            held_count = leader.status.last_index
             entries = [b"%d" % number * 100 for number in range(20)]
             for entry in entries:
                 leader.propose(entry)
@@ -415,7 +417,7 @@ class TestReplication:
             follower.start()
             cluster.wait_applied(leader.status.last_index, follower.node_id)
             appends = recorder.of(AppendEntries, receiver=follower.node_id)
-            assert sum(len(append.entries) for append in appends) == len(entries)
+            assert sum(len(append.entries) for append in appends) == held_count + len(entries)
 
     def test_a_full_window_opens_again_when_heartbeats_fall_behind_the_entries(self):
         """Found by chaos seed 19: of the acknowledgements released by one sync, the last was not the furthest."""

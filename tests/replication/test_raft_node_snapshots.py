@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -270,7 +271,7 @@ class TestInstallation:
             info = leader._folder.snapshots.write(
                 leader.raft.applied_index, leader.raft.term, leader.state.to_snapshot()
             )
-            installation = Installation(info, follower._folder.snapshots, follower.state.from_snapshot)
+            installation = Installation(info, follower._folder.snapshots, follower.member._replica)
             follower._folder.snapshots.write(info.index, info.term, leader.state.to_snapshot())
             follower._folder.snapshots.accept(info.index, info.term)
             follower.raft.installation = installation
@@ -299,7 +300,7 @@ class TestInstallation:
             def decode(_body: bytes) -> object:
                 raise SnapshotError("the snapshot contradicts itself")
 
-            installation._decode = decode
+            installation._replica = SimpleNamespace(decode=decode)
             cluster.wait(lambda: not follower.is_running)
             assert "contradicts itself" in str(follower.failure)
             follower.start()
@@ -419,26 +420,26 @@ class TestStanding:
     """A learner that hears leader "a" of term 3; its entries up to 10 may be from before the learner's loss."""
 
     def test_an_entry_proposed_later_and_committed_makes_a_voter(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True)
+        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         standing.leader_heard("a", 3, 12)
         assert standing.caught_up_with(10, 3, 3) is None
         assert standing.caught_up_with(11, 3, 3) == "a"
 
     def test_an_entry_of_an_earlier_term_proves_nothing(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True)
+        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         assert standing.caught_up_with(11, 2, 3) is None
 
     def test_what_a_stale_leader_had_does_not_bound_what_its_successor_committed(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True)
+        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         standing.leader_heard("b", 5, 100)
         assert standing.caught_up_with(60, 5, 5) is None
         assert standing.caught_up_with(101, 5, 5) == "b"
 
     def test_a_lost_connection_begins_anew(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True)
+        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         standing.leader_lost()
         assert standing.caught_up_with(11, 3, 3) is None
@@ -447,30 +448,36 @@ class TestStanding:
         assert standing.caught_up_with(21, 3, 3) == "a"
 
     def test_a_term_without_its_leader_proves_nothing(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True)
+        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         assert standing.caught_up_with(11, 3, 4) is None
 
     @pytest.mark.parametrize(("member_count", "fresh_peers"), [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)])
     def test_a_majority_that_has_decided_nothing_founds_a_cluster(self, member_count, fresh_peers):
-        standing = Standing(tuple(f"p{number}" for number in range(member_count)), is_voter=False, is_empty=True)
+        standing = Standing(
+            tuple(f"p{number}" for number in range(member_count)), is_voter=False, is_empty=True, founding_wait_s=0
+        )
         for peer in range(fresh_peers):
-            assert not standing.founds_cluster
+            assert not standing.founds_cluster(0.0)
             standing.greeted(f"p{peer}", peer_is_fresh=True)
-        assert standing.founds_cluster
+        assert standing.founds_cluster(0.0)
+
+    def test_a_founder_listens_first_and_a_process_that_stands_still_does_not_listen(self):
+        standing = Standing(("a",), is_voter=False, is_empty=True, founding_wait_s=1.0)
+        assert [standing.founds_cluster(now) for now in (0.0, 0.25, 60.0, 60.25, 60.5)] == [False] * 4 + [True]
 
     def test_who_holds_entries_founds_nothing(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=False)
+        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=False, founding_wait_s=0)
         for peer in ("a", "b"):
             standing.greeted(peer, peer_is_fresh=True)
-        assert not standing.founds_cluster
+        assert not standing.founds_cluster(0.0)
 
     def test_a_peer_or_a_leader_that_has_decided_something_forbids_founding(self):
         for forbid in (lambda s: s.greeted("b", peer_is_fresh=False), lambda s: s.leader_heard("b", 1, 1)):
-            standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True)
+            standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
             standing.greeted("a", peer_is_fresh=True)
             forbid(standing)
-            assert not standing.founds_cluster
+            assert not standing.founds_cluster(0.0)
 
 
 def test_a_ballot_counts_each_voter_once_and_only_for_its_term():

@@ -27,6 +27,7 @@ class Follower:
 
     def place(self, info: SnapshotInfo | None) -> SnapshotInfo:
         assert info is not None
+        self.store.load_incoming(info)
         self.store.place_incoming(info)
         return self.store.accept(info.index, info.term)
 

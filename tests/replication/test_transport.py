@@ -15,11 +15,16 @@ from structlog.testing import capture_logs
 from raftbook.errors import AddressInUseError, ConfigError, ProtocolError
 from raftbook.replication import transport as transport_module
 from raftbook.replication.frames import HANDSHAKE_EPOCH, KEEP_ALIVE, FrameDecoder, encode_frame
+from raftbook.replication.inquiry import Greeting, inquire
+from raftbook.replication.log_segments import Identity
 from raftbook.replication.messages import (
+    CLUSTER_ID_VERSION,
     OLDEST_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
     RELEASE_VERSION,
     AppendEntries,
+    Binding,
+    ClusterNotice,
     Hello,
     Message,
     Refusal,
@@ -67,6 +72,7 @@ class Node:
         port: int = 0,
         cluster: str = CLUSTER,
         start: int = 1,
+        notice: ClusterNotice | None = None,
         limits: TransportLimits | None = None,
         on_message: Callable[[str, Message], None] | None = None,
     ) -> None:
@@ -85,6 +91,7 @@ class Node:
             on_disconnected=lambda peer: self.told.append(("disconnected", peer)),
             on_message=lambda peer, message: self.on_message(peer, message),  # noqa: PLW0108 (tests replace it)
             limits=limits,
+            notice=lambda: notice or ClusterNotice(),
         )
 
     def _connected(self, peer: str, hello: Hello) -> None:
@@ -136,7 +143,10 @@ class Stranger:
             "fresh": False,
             "epoch": PEER_EPOCH,
         }
-        self.write(encode(Hello(**(fields | changes))), epoch=HANDSHAKE_EPOCH)  # type: ignore[arg-type]
+        hello = Hello(**(fields | changes))  # type: ignore[arg-type]
+        self.write(encode(hello), epoch=HANDSHAKE_EPOCH)
+        if hello.protocol_version == CLUSTER_ID_VERSION:
+            self.write(encode(ClusterNotice()), epoch=HANDSHAKE_EPOCH)
 
     async def next_payload(self) -> bytes | None:
         """The next payload, None at the end of the stream."""
@@ -162,6 +172,8 @@ class Stranger:
         assert payload is not None
         hello = decode_handshake(payload)
         assert isinstance(hello, Hello)
+        if hello.protocol_version == CLUSTER_ID_VERSION:
+            assert isinstance(decode_handshake(await self.next_payload()), ClusterNotice)
         self.hello = hello
         self.peer_epoch = hello.epoch
         self.frames.expect(epoch=PEER_EPOCH, max_payload_size_bytes=2**24)
@@ -243,7 +255,7 @@ async def test_an_address_of_another_machine_names_the_fix() -> None:
     ],
 )
 async def test_a_hello_that_does_not_fit_is_refused_with_the_reason(start_node, changes, reason) -> None:
-    n2 = await start_node("n2", {"n1": NOWHERE, "n3": NOWHERE})
+    n2 = await start_node("n2", {"n1": NOWHERE, "n3": NOWHERE}, start=7)
     with capture_logs() as logs:
         stranger = await Stranger.connect(n2)
         stranger.say_hello(**changes)
@@ -254,6 +266,56 @@ async def test_a_hello_that_does_not_fit_is_refused_with_the_reason(start_node, 
         await until(lambda: [entry for entry in logs if entry["event"] == "handshake_failed"])
     assert reason in next(entry["reason"] for entry in logs if entry["event"] == "handshake_failed")
     assert n2.told == []
+
+
+async def test_nodes_of_two_clusters_do_not_connect_and_both_say_why(start_node) -> None:
+    ours, theirs = (ClusterNotice(Binding(digit * 32, 3), 10) for digit in "ab")
+    n2 = await start_node("n2", {"n1": NOWHERE}, start=7, notice=ours)
+    peers = {"n2": (HOST, n2.transport.listen_port)}
+    await start_node("n1", peers, start=7, notice=ours)
+    await until(lambda: n2.transport.connected)
+    leftover = await start_node("n1", peers, start=8, notice=theirs)
+    await until(lambda: n2.transport.foreign and leftover.transport.foreign)
+    for reason in (n2.transport.foreign["n1"], leftover.transport.foreign["n2"]):
+        assert "a" * 32 in reason
+        assert "b" * 32 in reason
+    assert n2.told == [("connected", "n1")], "the connection of the real n1 stays"
+    assert leftover.told == []
+
+
+async def test_a_node_with_a_cluster_id_keeps_out_a_release_without_ids(start_node) -> None:
+    n2 = await start_node("n2", {"n1": NOWHERE}, start=7, notice=ClusterNotice(Binding("a" * 32, 3), 10))
+    stranger = await Stranger.connect(n2)
+    stranger.say_hello(protocol_version=CLUSTER_ID_VERSION - 1)
+    assert "n1 runs a release without cluster ids" in decode_handshake(await stranger.next_payload()).reason
+    await stranger.expect_end()
+
+
+async def test_an_empty_node_lets_in_a_node_with_a_log_that_its_configuration_does_not_name(start_node) -> None:
+    n1 = await start_node("n1", {})
+    n4 = await start_node("n4", {}, start=7, limits=TransportLimits(wait_to_be_dialled_s=0.02))
+    n4.transport.set_peers({"n1": ((HOST, n1.transport.listen_port),)})
+    await until(lambda: n1.transport.connected == ("n4",))
+
+
+async def test_the_addresses_of_a_peer_are_tried_in_turn(start_node) -> None:
+    n2 = await start_node("n2", {"n1": NOWHERE})
+    n1 = await start_node("n1", {})
+    n1.transport.set_peers({"n2": (NOWHERE, (HOST, n2.transport.listen_port))})
+    await until(lambda: n1.transport.connected == ("n2",))
+
+
+async def test_an_inquiry_learns_the_cluster_of_a_node_and_disturbs_no_connection(start_node) -> None:
+    notice = ClusterNotice(Binding("a" * 32, 3), 10)
+    n2 = await start_node("n2", {"n1": NOWHERE}, start=7, notice=notice)
+    address = (HOST, n2.transport.listen_port)
+    await start_node("n1", {"n2": address})
+    await until(lambda: n2.transport.connected)
+    greeting = await asyncio.to_thread(inquire, Identity(CLUSTER, "n1"), "n2", address, None)
+    assert (greeting.hello.node_id, greeting.notice) == ("n2", notice)
+    assert await asyncio.to_thread(inquire, Identity("another", "n1"), "n2", address, None) == Greeting(None)
+    assert await asyncio.to_thread(inquire, Identity(CLUSTER, "n1"), "n2", NOWHERE, None) is None
+    assert n2.told == [("connected", "n1")]
 
 
 async def test_a_node_of_an_earlier_release_is_answered_in_its_own_version(start_node) -> None:
@@ -651,7 +713,7 @@ async def test_a_node_that_is_added_is_connected_and_one_that_is_removed_is_left
     n3 = await start_node("n3", {"n1": NOWHERE})
     n1 = await start_node("n1", {"n2": (HOST, n2.transport.listen_port)})
     await until(lambda: n1.transport.connected == ("n2",))
-    n1.transport.set_peers({"n3": (HOST, n3.transport.listen_port)})
+    n1.transport.set_peers({"n3": ((HOST, n3.transport.listen_port),)})
     await until(lambda: n1.transport.connected == ("n2", "n3"), "the new peer, beside the old one")
     assert n1.transport.send("n2", TermNotice(1)), "what the old one does not know yet, it has to hear"
     await until(lambda: n2.messages == [TermNotice(1)])
@@ -662,9 +724,9 @@ async def test_a_node_that_is_added_is_connected_and_one_that_is_removed_is_left
 
 async def test_a_node_that_only_the_newer_log_names_is_let_in(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
-    n2.transport.set_peers({"n1": NOWHERE})
+    n2.transport.set_peers({"n1": (NOWHERE,)})
     n4 = await start_node("n4", {})
-    n4.transport.set_peers({"n2": (HOST, n2.transport.listen_port)})
+    n4.transport.set_peers({"n2": ((HOST, n2.transport.listen_port),)})
     await until(lambda: n2.transport.connected == ("n4",) and n4.transport.connected == ("n2",))
     assert n2.transport.send("n4", TermNotice(1))
     await until(lambda: n4.messages == [TermNotice(1)])
@@ -674,13 +736,13 @@ async def test_a_node_whose_new_address_the_other_does_not_know_dials_itself(sta
     limits = TransportLimits(wait_to_be_dialled_s=0.02)
     n1 = await start_node("n1", {"n2": NOWHERE}, limits=limits)
     n2 = await start_node("n2", {}, limits=limits)
-    n1.transport.set_peers({"n2": NOWHERE})
-    n2.transport.set_peers({"n1": (HOST, n1.transport.listen_port)})
+    n1.transport.set_peers({"n2": (NOWHERE,)})
+    n2.transport.set_peers({"n1": ((HOST, n1.transport.listen_port),)})
     await until(lambda: n1.transport.connected and n2.transport.connected, "a connection from the larger id")
     told = [("connected", "n2")]
     assert n1.told == told
     # Now n1 learns the address: the connection stays, and there is no second one.
-    n1.transport.set_peers({"n2": (HOST, n2.transport.listen_port)})
+    n1.transport.set_peers({"n2": ((HOST, n2.transport.listen_port),)})
     for number in range(100):
         n1.transport.send("n2", TermNotice(number))
         await asyncio.sleep(0.001)
@@ -694,8 +756,8 @@ async def test_nodes_that_dial_each_other_at_once_end_with_one_connection(start_
     n1 = await start_node("n1", {}, port=ports["n1"], limits=limits)
     n2 = await start_node("n2", {}, port=ports["n2"], limits=limits)
     for _ in range(20):
-        n1.transport.set_peers({"n2": (HOST, ports["n2"])})
-        n2.transport.set_peers({"n1": (HOST, ports["n1"])})
+        n1.transport.set_peers({"n2": ((HOST, ports["n2"]),)})
+        n2.transport.set_peers({"n1": ((HOST, ports["n1"]),)})
         count = n1.count("connected")
         await until(lambda: n1.transport.connected and n2.transport.connected, "a connection")
         for node in (n1, n2):
@@ -708,7 +770,7 @@ async def test_nodes_that_dial_each_other_at_once_end_with_one_connection(start_
 
 async def test_nodes_that_nobody_knows_are_let_in_up_to_a_limit(start_node) -> None:
     n2 = await start_node("n2", {}, limits=TransportLimits(max_unknown_nodes=1))
-    n2.transport.set_peers({"n1": NOWHERE})
+    n2.transport.set_peers({"n1": (NOWHERE,)})
     known, unknown, one_too_many = [await Stranger.connect(n2) for _ in range(3)]
     await unknown.shake_hands(node_id="n8")
     await until(lambda: n2.transport.connected == ("n8",))

@@ -120,10 +120,10 @@ async def test_a_node_that_the_log_does_not_name_needs_a_certificate_with_its_id
             n2, _ = await start_node(stack, "n2", "n1", 1, contexts(certificates, "n2"))
             n2.set_peers({})
             n9, _ = await start_node(stack, "n9", "n2", n2.listen_port, contexts(certificates, "n9"))
-            n9.set_peers({"n2": (HOST, n2.listen_port)})
+            n9.set_peers({"n2": ((HOST, n2.listen_port),)})
             await until(lambda: n2.connected == ("n9",))
             liar, _ = await start_node(stack, "n8", "n2", n2.listen_port, contexts(certificates, "n1"))
-            liar.set_peers({"n2": (HOST, n2.listen_port)})
+            liar.set_peers({"n2": ((HOST, n2.listen_port),)})
             await until(lambda: [entry for entry in logs if entry["event"] == "peer_not_connected"])
             assert n2.connected == ("n9",)
     (fault,) = [entry for entry in logs if entry["event"] == "peer_not_connected"]

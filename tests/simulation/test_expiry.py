@@ -67,7 +67,8 @@ def test_when_the_leader_dies_just_before_the_next_one_logs_it():
         index = leader.status.last_index
         leader.kill()
         cluster.run_for(0.02)
-        assert [node.status.last_index for node in cluster.running] == [index, index], "nobody leads, so nobody may"
+        last_entries = [node.journal.last_regular_index(node.status.last_index) for node in cluster.running]
+        assert last_entries == [index, index], "the old leader has not logged it"
         cluster.wait_for_leader()
         cluster.wait(lambda: is_expired_at_all(cluster, "gtd"), timeout_s=0.2)
         leader.start()

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-_FAST_ELECTIONS = RaftConfig(heartbeat_s=0.005, election_timeout_min_s=0.02, election_timeout_max_s=0.03)
+_FAST_ELECTIONS = RaftConfig(
+    heartbeat_s=0.005, election_timeout_min_s=0.02, election_timeout_max_s=0.03, founding_wait_s=0
+)
 
 
 def _free_port() -> int:
@@ -47,7 +49,8 @@ async def single_node(data_dir: Path, **limits: int) -> AsyncIterator[NodeServic
         start=folder.start,
         listen_address=node.peer,
         peers={},
-        fresh=lambda: folder.journal.last_index == 0,
+        fresh=service.is_fresh,
+        notice=service.notice,
         on_connected=service.on_connected,
         on_disconnected=service.on_disconnected,
         on_message=service.on_message,

@@ -9,7 +9,7 @@ from pathlib import Path
 from raftbook.node.runner import EXIT_HALTED
 from raftbook.offline import StoredNode
 from raftbook.replication.disk import FileDisk
-from raftbook.replication.raft_core import REGULAR_COMMAND
+from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.replication.snapshot_store import SnapshotStore
 from raftbook.replication.write_ahead_log import Identity, inspect
 from raftbook.state_machine import StateMachine

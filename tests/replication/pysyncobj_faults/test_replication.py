@@ -114,12 +114,12 @@ class TestCommitIndexPastTheLog:
             for number in range(20):
                 leader.propose(b"%d" % number)
                 cluster.run_for(0.001)
+            committed_index = leader.status.commit_index
             leader.lose_power()
             cluster.network.cut_off(leader.node_id)
             leader.start()
             cluster.run_for(5.0)
-            assert leader.status.commit_index <= leader.status.last_index
-            assert leader.applied == []
+            assert leader.status.applied_index == leader.status.commit_index <= committed_index
             cluster.network.heal_all()
             cluster.settle()
 

@@ -10,6 +10,7 @@ import sys
 
 import pytest
 
+from raftbook.replication.binding import ID_COMMAND
 from raftbook.replication.membership import VOTERS_COMMAND
 from raftbook.replication.messages import AppendEntries
 from tests.replication.pysyncobj_faults.scenarios import PROJECT_ROOT, run
@@ -40,7 +41,7 @@ class TestPickle:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
             index = leader.status.last_index
-            for kind in (kind for kind in range(256) if bytes([kind]) != VOTERS_COMMAND):
+            for kind in (kind for kind in range(256) if bytes([kind]) not in (VOTERS_COMMAND, ID_COMMAND)):
                 term = leader.raft.term
                 entries = ((term, bytes([kind]) + pickle.dumps(_Bomb())),)
                 follower.raft.received(leader.node_id, AppendEntries(term, index, term, index, entries))
