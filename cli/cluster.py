@@ -1,4 +1,4 @@
-"""`raftbook cluster …`: its nodes and its feature level; and `raftbook verify`."""
+"""`raftbook cluster …`: its nodes and its feature level."""
 
 from __future__ import annotations
 
@@ -12,38 +12,59 @@ from cli.access import Access, talk
 from cli.diagnosis import no_quorum, reasons_of_absence, what_helps, why_no_quorum
 from cli.errors import ExitCode, WrongUsageError, tell
 from cli.output import OutputFormat, print_result
-from cli.render import clusters_view, verification_table
+from cli.render import clusters_view, history_text
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
     from cli.tables import Json
     from raftbook.client import CommandLike, RaftbookClient
-    from raftbook.client.verification import Verification
 
 WRONG_CLOCK_S: Final = 1.0
 VOTE_WAIT_S: Final = 5.0
 LOOK_AGAIN_S: Final = 0.2
+HISTORY_WAIT_S: Final = 1.0
 
-app = typer.Typer()
 cluster_app = typer.Typer(help="Show the cluster, and change its nodes and its feature level.", no_args_is_help=True)
 
 
 @cluster_app.command()
 @options.grouped
 def status(*, access: Access, output: options.Output = None) -> None:
-    """Shows all nodes, the leader, and what is wrong, as seen by the node at --url."""
+    """Shows all nodes, the leader, how complete each history is, and what is wrong, as seen by the node at --url."""
 
     async def look(client: RaftbookClient) -> tuple[Json, dict[str, str]]:
         cluster: Json = dict(await client.cluster())
         if any(node["role"] == "observer" and node["is_voter"] for node in cluster["nodes"]):
             cluster = {**cluster, **await _next_vote(client, cluster)}
+        if "shards" not in cluster:
+            cluster = {**cluster, "nodes": await _with_histories(client, cluster["nodes"])}
         return cluster, await reasons_of_absence(cluster)
 
     found, reasons = talk(access, look)
     print_result(found, output, clusters_view)
     for sentence in advice(found, reasons):
         tell(sentence)
+
+
+async def _with_histories(client: RaftbookClient, nodes: list[Json]) -> list[Json]:
+    """Each node tells of its own history. One that cannot be reached from here holds nothing up."""
+    import asyncio
+
+    from raftbook.client.histories import ask_histories
+    from raftbook.client.verification import clients_of
+
+    async def with_history(node: Json) -> Json:
+        if not node["reachable"]:
+            return node
+        try:
+            async with asyncio.timeout(3 * HISTORY_WAIT_S):
+                (history,) = await ask_histories(clients_of(client, [node]), at_least=0, wait_s=HISTORY_WAIT_S)
+        except TimeoutError:
+            return node
+        return {**node, "history": history_text(history), "history_complete_from": history.complete_from}
+
+    return await asyncio.gather(*map(with_history, nodes))
 
 
 def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
@@ -219,10 +240,36 @@ async def _next_vote(client: RaftbookClient, cluster: Json) -> Json:
 
 @cluster_app.command("remove-node")
 @options.grouped
-def remove_node(*, node_id: NodeId, access: Access, output: options.Output = None) -> None:
-    """Removes a node. It loses its vote and then stops."""
-    report = talk(access, lambda client: _submit(client, {"op": "remove_node", "node_id": node_id}))
-    _show_change(report, output, lambda _: f"{node_id} is removed. It stops when it has heard of it.")
+def remove_node(
+    *,
+    node_id: NodeId,
+    accept_history_loss: bool = options.flag(
+        "--accept-history-loss", "Remove the node even if no other node has all of its history."
+    ),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Removes a node, and waits until it has lost its vote. Then you can switch it off.
+
+    The exit code is 1 if the removal is refused, and 3 if the node still has its vote after 15 seconds.
+    """
+    from cli.removal import why_history_is_needed, why_still_voting
+
+    async def remove(client: RaftbookClient) -> Json:
+        cluster: Json = dict(await client.cluster())
+        if "shards" in cluster:
+            raise WrongUsageError("a gateway has no nodes of its own; run this at a node of the shard")
+        if not accept_history_loss and (reason := await why_history_is_needed(client, cluster, node_id)):
+            return {"status": "rejected", "detail": reason}
+        report = await _submit(client, {"op": "remove_node", "node_id": node_id})
+        if report["status"] == "accepted" and (reason := await why_still_voting(client, cluster, node_id)):
+            raise OutcomeUnknownError(
+                f"{node_id} is leaving, but may still have its vote: {reason}. Do not switch it off yet. It stops by "
+                "itself when it has lost its vote; run this again to wait for that"
+            )
+        return report
+
+    _show_change(talk(access, remove), output, lambda _: f"{node_id} is removed. You can switch it off.")
 
 
 async def _submit(client: RaftbookClient, command: CommandLike) -> Json:
@@ -245,47 +292,3 @@ def _show_change(report: Mapping[str, Any], output: OutputFormat | None, told: C
             tell(str(report.get("detail", reason)))
         raise typer.Exit(ExitCode.FAILED)
     print_result(dict(report), output, told)
-
-
-@app.command()
-@options.grouped
-def verify(*, access: Access, output: options.Output = None) -> None:
-    """Checks that all nodes have the same state, by their digests at one log index.
-
-    The exit code is 1 if a node differs, or if fewer than two nodes of a cluster could be compared.
-    """
-    verification = talk(access, lambda client: client.verify())
-    document = {
-        "agree": verification.agree,
-        "index": verification.compared_index,
-        "nodes": [node._asdict() for node in verification.nodes],
-        "odd": verification.odd,
-        "missing": verification.missing,
-    }
-    print_result(document, output, lambda _: verification_table(verification))
-    for sentence in advice_after(verification):
-        tell(sentence)
-    if not verification.agree:
-        raise typer.Exit(ExitCode.FAILED)
-
-
-def advice_after(verification: Verification) -> list[str]:
-    """What to do about nodes that differ or could not be compared. Pure."""
-    if not verification.nodes:
-        return ["a gateway has no nodes to compare; run this at a node of each shard"]
-    foreign = [node.node_id for node in verification.nodes if node.problem_code == "wrong_cluster"]
-    missing = [node_id for node_id in verification.missing if node_id not in foreign]
-    sentences = []
-    if foreign:
-        sentences.append(
-            f"not compared: {', '.join(foreign)}; a node of another cluster answers at this address, so correct "
-            "api_address in the configuration, or stop the other cluster"
-        )
-    if missing:
-        sentences.append(f"not compared: {', '.join(missing)}; repair or start these nodes, then run this again")
-    if verification.odd:
-        sentences.append(
-            f"the state of {', '.join(verification.odd)} differs at index {verification.compared_index}; keep a copy "
-            "of its data folder for the analysis, and rebuild the node with `raftbook node rebuild`"
-        )
-    return sentences

@@ -85,7 +85,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "history": Place("cli.history", "history_app", is_group=True),
     },
     "Operate a cluster": {
-        "verify": Place("cli.cluster"),
+        "verify": Place("cli.verify"),
         "backup": Place("cli.backup"),
         "node": Place("cli.node", is_group=True),
         "gateway": Place("cli.gateway", is_group=True),

@@ -10,7 +10,7 @@ from cli.tables import STYLES, Column, FittingTable, Json, utc_time
 if TYPE_CHECKING:
     from rich.console import Group
 
-    from raftbook.client import Verification
+    from raftbook.client import NodeHistory, Verification
 
 DIGEST_SHOWN: Final = 12
 """Characters of a digest in a table; the JSON form has all of them."""
@@ -289,6 +289,7 @@ NODES: Final = (
     Column("lag", "lag", right=True, rank=3),
     Column("digest", short_digest, rank=6),
     Column("address", "api_address", rank=5),
+    Column("history", "history", rank=4, rare=True),
     Column("release", "release", rank=9, rare=True),
     Column("reachable", lambda node: "yes" if node["reachable"] else ("no", "bold red"), rank=1),
 )
@@ -296,8 +297,16 @@ COMPARED_NODES: Final = (
     Column("node", "node"),
     Column("address", "address", rank=2),
     Column("chain digest", short_digest, rank=1),
+    Column("history", "history", rank=1, rare=True),
     Column("verdict", "verdict", wrapped=True),
 )
+
+
+def history_text(history: NodeHistory) -> str:
+    """How complete it is."""
+    if history.complete_from is None:
+        return history.state.replace("_", " ")
+    return f"from {history.complete_from:,}" if history.complete_from else "complete"
 
 
 def cluster_table(cluster: Json) -> FittingTable:
@@ -318,15 +327,22 @@ def verification_table(verification: Verification) -> FittingTable:
     index = verification.compared_index
     at_index = "no node answered" if index is None else f"at log index {index}"
     agreeing = "all that answer agree" if verification.missing else "all nodes agree"
-    outcome = agreeing if verification.agree else "THEY DIFFER" if verification.odd else "not compared"
+    differs = verification.odd or verification.odd_histories
+    outcome = agreeing if verification.agree else "THEY DIFFER" if differs else "not compared"
+    histories = {history.node_id: {"history": history_text(history)} for history in verification.histories}
     rows = []
     for node in verification.nodes:
         if node.node_id in verification.odd:
             verdict = ("differs", "bold red")
+        elif node.node_id in verification.odd_histories:
+            verdict = ("its history differs", "bold red")
         elif node.node_id in verification.missing:
             problem, _, _advice = (node.problem or "not compared").partition(";")  # The whole would be too wide here.
             verdict = (problem, "yellow")
+        elif node.node_id in verification.unfinished_histories:
+            verdict = ("its history is not ready", "yellow")
         else:
-            verdict = ("agrees", "green") if verification.agree or verification.odd else ("alone", "")
-        rows.append({"node": node.node_id, "address": node.url, "digest": node.chain_digest, "verdict": verdict})
+            verdict = ("agrees", "green") if verification.has_enough_nodes else ("alone", "")
+        row = {"node": node.node_id, "address": node.url, "digest": node.chain_digest, "verdict": verdict}
+        rows.append(row | histories.get(node.node_id, {}))
     return FittingTable(f"{outcome}, {at_index}", COMPARED_NODES, rows)

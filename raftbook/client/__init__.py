@@ -22,6 +22,7 @@ types of documents.py. A report with `status` "rejected" is a normal answer. An 
     http.py             requests to one node, and reads from any that answers
     stream_connection.py    one WebSocket to one node
     verification.py     checks that all nodes hold the same state
+    histories.py        what the history of each node covers, and checksums of it
     reasons.py          explains why a connection failed
     authentication.py   API keys: a bearer token, or a signature on each request; the cluster's time
 
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from raftbook.client.client import RaftbookClient
     from raftbook.client.documents import *  # noqa: F403 (its types, which __all__ names)
     from raftbook.client.feed import Feed
+    from raftbook.client.histories import NodeHistory
     from raftbook.client.http import Answer
     from raftbook.client.local_book import Level, LiveBook, LocalBook, Top
     from raftbook.client.nodes import DEFAULT_URL
@@ -78,6 +80,7 @@ __all__ = [
     "LocalBook",
     "Node",
     "NodeDigests",
+    "NodeHistory",
     "Order",
     "OrderBook",
     "OrderChange",

@@ -537,7 +537,7 @@ class RaftbookClient:
         return cast("Node", document_of(await self.get("/v1/node", parameters)))
 
     async def verify(self) -> Verification:
-        """Checks that all nodes hold the same state, by comparing their digests at one log index."""
+        """Checks that all nodes hold the same state and the same history, up to one log index."""
         return await verify(self)
 
     # ---------------------------------------------------------------- streams

@@ -401,13 +401,14 @@ class Cluster(TypedDict):
 
     `quorum` is true if that node can reach a majority. `leader` is the id of the leader, or None if it knows none.
     `feature_level` is that of the exchange. `next_vote` says what has to happen before the next node gets or loses its
-    vote. Only the leader tells it.
+    vote. Only the leader tells it. `voters` is the newest committed list of voters.
     """
 
     name: str
     leader: str | None
     quorum: bool
     feature_level: NotRequired[int]
+    voters: NotRequired[list[str]]
     next_vote: NotRequired[str]
     nodes: list[ClusterNode]
 

@@ -1,22 +1,29 @@
-"""Checks that all nodes of a cluster hold the same state, by comparing their digests at one log index.
+"""Checks that all nodes of a cluster hold the same state and the same history, up to one log index.
 
 The chain digest covers every event up to its index. Nodes keep it for the last 10,000 indexes, so nodes can be compared
 under load. The digest of the whole state is compared between nodes that computed it at the same index.
+Histories are compared by checksums of the parts that they share.
 """
 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from raftbook.client.histories import NodeHistory, ask_checksums, ask_histories, shared_parts, unfinished
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
     from raftbook.client.client import RaftbookClient
+
+HISTORY_WAIT_S: Final = 10.0
+"""For histories that are catching up."""
+_LOOK_AGAIN_S: Final = 0.2
 
 
 class NodeDigests(NamedTuple):
@@ -40,18 +47,33 @@ class Verification(NamedTuple):
     `compared_index` is the log index at which the chain digests were compared; None if no node answered. `odd` holds
     the ids of the nodes that differ from the majority. If no majority agrees, it holds all compared nodes. `missing`
     holds the ids of the nodes that could not be compared.
+
+    `histories` says what the history of each compared node covers. `odd_histories` holds the ids of the nodes whose
+    history differs from the majority. `unfinished_histories` holds those whose history does not answer, or has a gap
+    where another one has none.
     """
 
     compared_index: int | None
     nodes: tuple[NodeDigests, ...]
     odd: tuple[str, ...]
     missing: tuple[str, ...]
+    histories: tuple[NodeHistory, ...] = ()
+    odd_histories: tuple[str, ...] = ()
+
+    @property
+    def unfinished_histories(self) -> tuple[str, ...]:
+        return unfinished(self.histories)
+
+    @property
+    def has_enough_nodes(self) -> bool:
+        """True if at least two nodes were compared. In a cluster of one node, one is enough."""
+        return len(self.nodes) - len(self.missing) >= min(2, max(1, len(self.nodes)))
 
     @property
     def agree(self) -> bool:
-        """True if at least two nodes were compared and none differs. In a cluster of one node, one is enough."""
-        compared = len(self.nodes) - len(self.missing)
-        return not self.odd and compared >= min(2, max(1, len(self.nodes)))
+        """True if enough nodes were compared, none differs or is of another cluster, and no history is unfinished."""
+        is_foreign = any(node.problem_code == "wrong_cluster" for node in self.nodes)
+        return self.has_enough_nodes and not (self.odd or is_foreign or self.odd_histories or self.unfinished_histories)
 
 
 class _Digest(msgspec.Struct):
@@ -65,19 +87,46 @@ class _Node(msgspec.Struct):
     state_digest: _Digest | None = None
 
 
-async def verify(client: RaftbookClient) -> Verification:
-    """Asks every node of the cluster for its applied index, then for its digests at the lowest of these."""
+def clients_of(client: RaftbookClient, nodes: Iterable[Mapping[str, Any]]) -> dict[str, RaftbookClient]:
+    """A client for each of these nodes of `client.cluster()` alone, by id."""
     scheme = client.url.partition("://")[0]
-    nodes = {node["id"]: client.at(f"{scheme}://{node['api_address']}") for node in (await client.cluster())["nodes"]}
+    return {node["id"]: client.at(f"{scheme}://{node['api_address']}") for node in nodes}
+
+
+async def verify(client: RaftbookClient) -> Verification:
+    """Asks every node for its applied index, then for its digests and its history at the lowest of these."""
+    nodes = clients_of(client, (await client.cluster())["nodes"])
     found = await asyncio.gather(*(_ask(node_id, node) for node_id, node in nodes.items()))
     index = min((digests.applied_index for digests in found if digests.applied_index is not None), default=None)
 
     async def compared(digests: NodeDigests) -> NodeDigests:
         return digests if digests.problem is not None else await _ask(digests.node_id, nodes[digests.node_id], index)
 
-    if index is not None:
-        found = await asyncio.gather(*map(compared, found))
-    return judge(index, found)
+    if index is None:
+        return judge(index, found)
+    states = judge(index, await asyncio.gather(*map(compared, found)))
+    answering = {node_id: node for node_id, node in nodes.items() if node_id not in states.missing}
+    histories, odd = await _compare_histories(answering, index)
+    return states._replace(histories=histories, odd_histories=odd)
+
+
+async def _compare_histories(
+    nodes: Mapping[str, RaftbookClient], index: int
+) -> tuple[tuple[NodeHistory, ...], tuple[str, ...]]:
+    """What they cover, and the nodes whose content differs."""
+    give_up_at = time.monotonic() + HISTORY_WAIT_S
+    histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
+    while unfinished(histories) and time.monotonic() < give_up_at:
+        await asyncio.sleep(_LOOK_AGAIN_S)
+        histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
+    odd: set[str] = set()
+    for part, node_ids in shared_parts(histories, index):
+        try:
+            for checksums in await ask_checksums({node_id: nodes[node_id] for node_id in node_ids}, part):
+                odd.update(_minority(checksums))
+        except (UnreachableError, ProblemError, msgspec.ValidationError) as error:
+            histories = [one._replace(problem=str(error)) if one.node_id in node_ids else one for one in histories]
+    return tuple(histories), tuple(node_id for node_id in nodes if node_id in odd)
 
 
 def judge(index: int | None, nodes: Sequence[NodeDigests]) -> Verification:
@@ -93,7 +142,7 @@ def judge(index: int | None, nodes: Sequence[NodeDigests]) -> Verification:
     return Verification(index, tuple(nodes), tuple(node.node_id for node in nodes if node.node_id in odd), missing)
 
 
-def _minority(digests: dict[str, str]) -> list[str]:
+def _minority(digests: Mapping[str, Hashable]) -> list[str]:
     """The nodes that differ from the digest of more than half; all nodes if no digest has more than half."""
     if len(set(digests.values())) <= 1:
         return []

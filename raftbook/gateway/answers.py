@@ -81,15 +81,44 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `quorum` is true if that node can reach a majority. `leader` is the id of the leader, or None if it knows none.
     `feature_level` is that of the exchange. `next_vote` says what has to happen before the next node gets or loses its
-    vote. Only the leader tells it.
+    vote. Only the leader tells it. `voters` is the newest committed list of voters.
     """
 
     name: str
     leader: str | None
     quorum: bool
     feature_level: Count | UnsetType = UNSET
+    voters: list[str] | UnsetType = UNSET
     next_vote: str | UnsetType = UNSET
     nodes: list[Peer]
+
+
+class HistoryGap(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The first and the last of some log indexes that a history lacks."""
+
+    first: Index
+    last: Index
+
+
+class HistoryChecksum(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The checksum of what a history keeps of the log indexes from `checksum_from` to `last`."""
+
+    last: Index
+    item_count: Index
+    crc32: Index
+
+
+class History(Struct, kw_only=True, forbid_unknown_fields=True):
+    """What the history of a node covers.
+
+    Its limits have removed what came before log index `kept_from`. It asks other nodes for its `gaps`. From
+    `complete_from` on, nothing is missing. Both indexes are 0 if nothing was removed and nothing is missing.
+    """
+
+    complete_from: Index
+    kept_from: Index
+    gaps: list[HistoryGap]
+    checksum: HistoryChecksum | UnsetType | None = UNSET
 
 
 class Certificate(Struct, kw_only=True, forbid_unknown_fields=True):

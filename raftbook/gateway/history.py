@@ -8,12 +8,14 @@ from typing import Any, Final, Literal
 from msgspec import Raw
 from starlette.requests import Request
 
+from raftbook.gateway import answers
 from raftbook.gateway.caller import Caller, caller_of
 from raftbook.gateway.disclosure import without_others
 from raftbook.gateway.endpoint import Answer, Handlers, read_endpoint
 from raftbook.gateway.query import ACCOUNT, SYMBOL, Parameter, Query, choice_parameter, integer_parameter, settle_read
 from raftbook.gateway.slices import Items
-from raftbook.history.questions import CLOSES, TAKER, Find, Page
+from raftbook.history.extent import Extent
+from raftbook.history.questions import CLOSES, TAKER, Checksum, Find, FindChecksum, FindExtent, Page
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import Json, decimal_text, trade_to_json
 from raftbook.json_format import answers as documents
@@ -48,6 +50,8 @@ PAGE: Final = (
     integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100),
 )
 _ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the oldest first.", minimum=1)
+_CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
+_CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
 _TAG: Final = "History"
 
 
@@ -137,6 +141,27 @@ class HistoryHandlers(Handlers):
         return await answer_from_history(
             self._service, query, "transfers", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
         )
+
+    @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
+    async def history(self, _: Request, query: Query) -> Answer:
+        """How complete the history of this node is.
+
+        `checksum_from=INDEX` adds a checksum, by which histories are compared. It is null if the node lacks that log
+        index. It ends before `checksum_to` at a gap, at the end of the history, or after a few million items.
+        """
+        log_index = await settle_read(self._service, query)
+        history, first, wait_s = self._service.history, query["checksum_from"], query["wait_s"]
+        extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)
+        document: Json = {
+            "complete_from": extent.complete_from,
+            "kept_from": extent.removed_up_to + 1 if extent.removed_up_to else 0,
+            "gaps": [{"first": gap.after + 1, "last": gap.up_to} for gap in extent.gaps],
+        }
+        if first is not None:
+            found = await history.ask(FindChecksum(first - 1, query["checksum_to"]), Checksum, timeout_s=wait_s)
+            checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
+            document["checksum"] = checksum if found.through >= first else None
+        return Answer(document, log_index)
 
 
 def trade_document(item: bytes, service: NodeService, caller: Caller) -> Raw | Json:

@@ -177,7 +177,10 @@ class Items(Struct, frozen=True, array_like=True):
 
 
 class Checksum(Struct, frozen=True, array_like=True):
-    """The CRC-32 of the items up to log index `through`. It does not depend on how they are packed."""
+    """The CRC-32 of the items up to log index `through`. It does not depend on how they are packed.
+
+    It ends where the history has a gap. If that is at once, `through` is the `after` of the question.
+    """
 
     through: int
     item_count: int
@@ -571,8 +574,11 @@ def _find_items(connection: Connection, question: FindItems) -> Steps[Items]:
 
 
 def _find_checksum(connection: Connection, question: FindChecksum) -> Steps[Checksum]:
+    part = read_extent(connection).next_part(question.after)
+    if part.after > question.after:
+        return Checksum(question.after, 0, 0)
     count = value = 0
-    through = question.up_to
+    through = min(question.up_to, part.up_to)
     for items in _pieces_after(connection, question.after):
         if count >= CHECKSUM_ITEMS:
             through = min(through, _index_of(items[0]))

@@ -6,13 +6,19 @@ import httpx
 import pytest
 from msgspec.structs import replace
 
-from cli.cluster import advice_after
+from cli.removal import refusal
+from cli.verify import advice_after
 from raftbook.client import RaftbookClient
+from raftbook.client.histories import NodeHistory, shared_parts, unfinished
 from raftbook.client.verification import NodeDigests, judge
+from raftbook.errors import NotReadyError
 from raftbook.gateway import make_app
+from raftbook.history.questions import FindItems
+from raftbook.history.store import decompress
 from raftbook.node.config import ClusterConfig
 from tests.client.commands import new, numbered
-from tests.support.direct_service import DirectService, make_config
+from tests.support.direct_history import DirectHistory, answered
+from tests.support.direct_service import START_TIME, STEP, DirectService, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of
 
@@ -99,6 +105,112 @@ async def test_a_node_of_another_cluster_is_to_be_found_elsewhere():
     assert result.nodes[1].problem_code == "wrong_cluster"
     (sentence,) = advice_after(result)
     assert sentence.startswith("not compared: n2; a node of another cluster answers at this address")
+
+
+def test_two_that_agree_are_not_enough_if_the_third_is_of_another_cluster():
+    foreign = NodeDigests("n3", "http://n3", problem="it is another one", problem_code="wrong_cluster")
+    assert not judge(9, [digests("n1", "x"), digests("n2", "x"), foreign]).agree
+
+
+def rewrite(service, *, after=0, change=lambda items: items):
+    """Gives the node a history that begins `after` a log index, and whose items are changed."""
+    old, service.history = service.history, DirectHistory()
+    page = answered(old.store, FindItems(after, old.store.index))
+    through, items = page.through, decompress(page.items, page.item_count)
+    service.history.store.skip(after)
+    service.history.store.add_page(through, change(items))
+
+
+async def verified(url):
+    async with RaftbookClient(url) as client:
+        return await client.verify()
+
+
+@pytest.mark.parametrize("checksum_items", [1, 1_000])
+async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, checksum_items):
+    monkeypatch.setattr("raftbook.history.questions.CHECKSUM_ITEMS", checksum_items)
+    url, services = three_nodes
+    rewrite(services[0])  # It is packed differently.
+    assert (await verified(url)).agree
+    rewrite(services[2], change=lambda items: items[:-1])
+    result = await verified(url)
+    assert (result.agree, result.odd, result.odd_histories) == (False, (), ("n3",))
+    assert advice_after(result)[0].startswith("the history of n3 differs")
+
+
+async def test_a_gap_fails_only_where_another_node_has_none(three_nodes, monkeypatch):
+    monkeypatch.setattr("raftbook.client.verification.HISTORY_WAIT_S", 0.0)
+    url, services = three_nodes
+    rewrite(services[1], after=3)
+    result = await verified(url)
+    assert (result.agree, result.odd_histories, result.unfinished_histories) == (False, (), ("n2",))
+    assert [history.complete_from for history in result.histories] == [0, 4, 0]
+    rewrite(services[0], after=3)
+    rewrite(services[2], after=3)
+    assert (await verified(url)).agree
+
+
+async def test_a_history_that_is_catching_up_fails(three_nodes, monkeypatch):
+    async def catching_up(*_, **__):
+        raise NotReadyError("it is still catching up")
+
+    monkeypatch.setattr("raftbook.client.verification.HISTORY_WAIT_S", 0.0)
+    url, services = three_nodes
+    services[1].history.ask = catching_up
+    result = await verified(url)
+    assert (result.agree, result.histories[1].state) == (False, "catching_up")
+
+
+async def test_a_limit_that_removes_the_beginning_meanwhile_is_no_difference(three_nodes, monkeypatch):
+    url, services = three_nodes
+    history, ask = services[1].history, services[1].history.ask
+
+    async def ask_and_remove(question, kind, *, timeout_s):
+        found = await ask(question, kind, timeout_s=timeout_s)
+        history.store.remove_before(START_TIME + 4 * STEP)
+        return found
+
+    monkeypatch.setattr(history, "ask", ask_and_remove)
+    assert (await verified(url)).agree
+    assert [one.kept_from for one in (await verified(url)).histories] == [0, 4, 0]
+
+
+def test_each_part_is_compared_among_the_nodes_that_have_it():
+    histories = [
+        NodeHistory("n1", "ready"),
+        NodeHistory("n2", "ready", gaps=((10, 19),)),
+        NodeHistory("n3", "ready", kept_from=15),
+        NodeHistory("n4", "older_release"),
+        NodeHistory("n5", "none"),
+    ]
+    expected = [((1, 9), ["n1", "n2"]), ((15, 19), ["n1", "n3"]), ((20, 30), ["n1", "n2", "n3"])]
+    assert shared_parts(histories, 30) == expected
+    assert unfinished(histories) == ("n2",)
+
+
+WHOLE, SILENT = NodeHistory("n1", "ready"), NodeHistory("n1", "catching_up", problem="wait")
+
+
+@pytest.mark.parametrize(
+    ("leaving", "others", "lost"),
+    [
+        (WHOLE, [WHOLE], ""),
+        (WHOLE, [SILENT], "it is the only node that has the history of the log indexes from 1 on"),
+        (WHOLE, [NodeHistory("n2", "none")], "from 1 on"),
+        (WHOLE, [WHOLE._replace(gaps=((5, 9),))], "from 5 to 9."),
+        (WHOLE, [WHOLE._replace(gaps=((5, 9),)), WHOLE._replace(gaps=((1, 4),))], ""),
+        (WHOLE, [WHOLE._replace(kept_from=8)], "from 1 to 7."),
+        (WHOLE._replace(kept_from=6), [WHOLE._replace(kept_from=8)], ""),
+        (WHOLE._replace(gaps=((1, 9),)), [WHOLE._replace(gaps=((1, 9),))], ""),
+        (SILENT, [WHOLE], ""),
+        (SILENT, [WHOLE._replace(gaps=((5, 9),))], "it may be the only node"),
+        (NodeHistory("n1", "none"), [SILENT], ""),
+    ],
+)
+def test_a_node_is_not_removed_if_only_it_has_a_part_of_the_history(leaving, others, lost):
+    sentence = refusal(leaving, others)
+    assert lost in sentence
+    assert bool(sentence) == bool(lost)
 
 
 def digests(node_id, chain, state=None, state_index=9):

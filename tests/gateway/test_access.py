@@ -54,6 +54,7 @@ NEEDED = {
     "GET /v1/candles/{symbol}": Role.READ,
     "GET /v1/cluster": Role.READ,
     "GET /v1/fills": Role.READ,
+    "GET /v1/history": Role.READ,
     "GET /v1/instruments": Role.READ,
     "GET /v1/node": Role.READ,
     "GET /v1/orders": Role.READ,

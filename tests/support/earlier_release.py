@@ -1,4 +1,4 @@
-"""Release 0.1.0, taken from the project's history, with its dependencies in an environment of its own."""
+"""Earlier releases, taken from the project's history, each with its dependencies in an environment of its own."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from typing import Final, NamedTuple
 
 from cli.local_cluster import PROJECT_FOLDER
 
-COMMIT: Final = "114f8246cb38b861d1b6f3e1d56bad0f45f20040"
-"""The last release without feature levels. It speaks version 4 of the peer protocol."""
+WITHOUT_LEVELS: Final = "114f8246cb38b861d1b6f3e1d56bad0f45f20040"
+"""Release 0.1.0, the last one without feature levels and a history. It speaks version 4 of the peer protocol."""
+WITH_LEVEL_3: Final = "ec4beca6f3872f7b45baf2b5277d62e45a6c637c"
+"""It speaks version 7 of the peer protocol, and has a history."""
 
 
 class EarlierRelease(NamedTuple):
@@ -23,10 +25,10 @@ class EarlierRelease(NamedTuple):
     variables: dict[str, str]
 
 
-def install_earlier_release(folder: Path) -> EarlierRelease:
+def install_earlier_release(folder: Path, commit: str) -> EarlierRelease:
     """Takes a few seconds."""
     source, environment = folder / "source", folder / "environment"
-    archive = subprocess.run(["git", "archive", COMMIT], cwd=PROJECT_FOLDER, capture_output=True, check=False)
+    archive = subprocess.run(["git", "archive", commit], cwd=PROJECT_FOLDER, capture_output=True, check=False)
     assert archive.returncode == 0, f"this test needs the whole history of the project: {archive.stderr.decode()}"
     with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
         files.extractall(source, filter="data")

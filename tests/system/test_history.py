@@ -2,42 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+import fcntl
+import json
 import shutil
-from typing import TYPE_CHECKING
 
-from raftbook.client import RaftbookClient
+from cli.errors import ExitCode
 from raftbook.node.config import LimitsConfig
-from tests.system.clients import Clients
+from tests.system.clients import Clients, wait_for
+from tests.system.pasts import assert_equal, pasts
+from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
 
-if TYPE_CHECKING:
-    from tests.system.system_cluster import SystemCluster
-
 COMPACTING = LimitsConfig(snapshot_entries=30, log_retain_entries=0)
-
-
-async def pasts(cluster: SystemCluster) -> dict[str, dict[str, object]]:
-    """What each node tells of everything up to one log index, and from where on it is complete."""
-    index, _ = await cluster.wait_for_rest()
-    found = {}
-    for node_id in cluster.node_ids:
-        async with RaftbookClient(cluster.config.url(node_id)) as client:
-            at = client.at(cluster.config.url(node_id))
-            answer = await at.get("/v1/fills", {"at_least": str(index), "wait_s": "20", "limit": "1"}, wait_s=20)
-            past: dict[str, object] = {"complete from": answer.headers["Raftbook-Complete-From"]}
-            for what in ("fills", "orders", "trades"):
-                past[what] = [row async for page in at.history(what) for row in page]
-            past["candles"] = [await at.candles("ACME", interval) for interval in ("1m", "1d")]
-            found[node_id] = past
-    return found
-
-
-def assert_equal_and_complete(found: dict[str, dict[str, object]]) -> None:
-    assert {past["complete from"] for past in found.values()} == {"0"}
-    first, *others = found.values()
-    assert all(other == first for other in others)
-    assert [trade["trade_id"] for trade in first["trades"]] == [*range(1, len(first["trades"]) + 1)]
-    assert len(first["trades"]) > 50
 
 
 async def test_killed_emptied_and_lagging_nodes_get_what_they_missed(make_cluster):
@@ -61,9 +38,70 @@ async def test_killed_emptied_and_lagging_nodes_get_what_they_missed(make_cluste
             cluster.start()
             await cluster.wait_for_leader(deadline_s=DEADLINE_S)
             await clients.progress()
-        assert_equal_and_complete(await pasts(cluster))
+        assert_equal(await pasts(cluster))
         cluster.kill(lagging)
         cluster.wipe(lagging)
         cluster.start(lagging)
         await cluster.wait_for_role(lagging, "follower", "leader")
-        assert_equal_and_complete(await pasts(cluster))
+        assert_equal(await pasts(cluster))
+
+
+async def command(cluster, node_id, *arguments):
+    return await asyncio.to_thread(raftbook, *arguments, "--url", cluster.url(node_id), folder=cluster.folder)
+
+
+async def trade_beyond_a_snapshot(cluster):
+    async with Clients(cluster) as clients, clients.trading():
+        for _ in range(3):
+            await clients.progress()
+
+    def have_snapshots(statuses):
+        return all(status is not None and status["base_index"] > 0 for status in statuses.values()) or None
+
+    await cluster.wait_until(have_snapshots, deadline_s=DEADLINE_S, awaited="snapshots")
+
+
+async def test_a_node_that_has_gone_on_without_its_history_gets_it_when_the_others_are_back(make_cluster):
+    cluster = make_cluster(limits=COMPACTING)
+    await cluster.start_and_elect()
+    await trade_beyond_a_snapshot(cluster)
+    cluster.kill(*cluster.node_ids)
+    shutil.rmtree(cluster.data_folder("n3") / "history")
+    cluster.start("n3")
+    await wait_for(lambda: "no other node has all" in cluster.log_path("n3").read_text(), "that n3 goes on")
+    cluster.start("n1", "n2")
+    await wait_for(lambda: "a gap of the history is filled" in cluster.log_path("n3").read_text(), "a filled gap")
+    assert_equal(await pasts(cluster))
+    status = json.loads((await command(cluster, "n1", "cluster", "status")).stdout)
+    assert [(node["history"], node["history_complete_from"]) for node in status["nodes"]] == [("complete", 0)] * 3
+
+
+async def test_the_node_with_the_only_complete_history_is_not_removed(make_cluster):
+    cluster = make_cluster(node_count=1, limits=COMPACTING)
+    await cluster.start_and_elect()
+    await trade_beyond_a_snapshot(cluster)
+    joined = await cluster.join()
+    assert (await command(cluster, "n1", "cluster", "promote", joined)).returncode == 0
+    await cluster.wait_for_role(joined, "follower")
+    cluster.kill(joined)
+    shutil.rmtree(cluster.data_folder(joined) / "history")
+    (cluster.data_folder(joined) / "history").mkdir()
+    # The process of its history waits for this lock, so it is catching up for as long as the test wants.
+    with (cluster.data_folder(joined) / "history" / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        cluster.start(joined)
+        await cluster.wait_for_role(joined, "follower", "leader")
+        refused = await command(cluster, "n1", "cluster", "remove-node", "n1")
+        assert (refused.returncode, refused.stdout) == (ExitCode.FAILED, "")
+        assert "the only node that has the history" in refused.stderr
+        status = json.loads((await command(cluster, "n1", "cluster", "status")).stdout)
+        assert [node["history"] for node in status["nodes"]] == ["complete", "catching up"]
+    verified = await command(cluster, "n1", "verify")
+    assert verified.returncode == 0, verified.stderr
+    removed = await command(cluster, "n1", "cluster", "remove-node", "n1")
+    assert removed.returncode == 0, removed.stderr
+    cluster.kill("n1")  # It may be switched off at once.
+    await cluster.removed("n1")
+    async with Clients(cluster) as clients, clients.trading():
+        await clients.progress()
+    assert_equal(await pasts(cluster))

@@ -1,4 +1,4 @@
-"""A cluster of release 0.1.0 becomes one of this release while it trades, as docs/operating/rolling-upgrade.md says."""
+"""A cluster of an earlier release becomes one of this release while it trades: docs/operating/rolling-upgrade.md."""
 
 from __future__ import annotations
 
@@ -9,21 +9,26 @@ from itertools import pairwise
 import pytest
 
 from cli.local_cluster import PROJECT_FOLDER
+from raftbook.node.config import LimitsConfig
+from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.documented_commands import reader, steps_of
-from tests.support.earlier_release import install_earlier_release
+from tests.support.earlier_release import WITH_LEVEL_3, WITHOUT_LEVELS, install_earlier_release
 from tests.system.clients import Clients, wait_for
 from tests.system.log_checks import check_against_logs
+from tests.system.pasts import assert_equal, pasts
 from tests.system.system_cluster import SystemCluster
 
 PAGE = PROJECT_FOLDER / "docs" / "operating" / "rolling-upgrade.md"
 LONGEST_GAP_S = 5.0
+LIMITS = LimitsConfig(snapshot_entries=30)
+"""A node starts from a snapshot, so its history lacks what a release without a history has applied."""
 
 
 class UpgradedCluster(SystemCluster):
     """Its nodes run the earlier release, until they are `upgraded`."""
 
     def __init__(self, folder, release, ports):
-        super().__init__(folder, ports=ports)
+        super().__init__(folder, limits=LIMITS, ports=ports)
         self.release = release
         self.upgraded = set()
 
@@ -48,12 +53,9 @@ class UpgradedCluster(SystemCluster):
         await self.wait_for_role(node_id, "follower", "leader")
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
-    return install_earlier_release(tmp_path_factory.mktemp("0.1.0"))
-
-
-async def test_nodes_are_upgraded_one_by_one_and_then_the_feature_level_is_raised(release, tmp_path):
+@pytest.mark.parametrize("commit", [WITHOUT_LEVELS, WITH_LEVEL_3], ids=lambda commit: commit[:7])
+async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_level_is_raised(commit, tmp_path):
+    release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", commit)
     before, after = steps_of(PAGE)
     with reader(tmp_path / "reader") as reading, UpgradedCluster(tmp_path / "nodes", release, reading.ports) as cluster:
         leader = await cluster.start_and_elect()
@@ -61,8 +63,9 @@ async def test_nodes_are_upgraded_one_by_one_and_then_the_feature_level_is_raise
             async with clients.trading():
                 await clients.progress()
                 await asyncio.to_thread(reading.follow, before)
-                for node_id in (*cluster.others(leader), leader):
-                    cluster.upgraded.add(node_id)
+                first, second = cluster.others(leader)
+                for node_id in (first, second, first, first, leader):
+                    cluster.upgraded ^= {node_id}  # The first one goes back, and is upgraded again.
                     await cluster.restart(node_id)
                     await clients.progress()
                 await asyncio.to_thread(reading.follow, after)
@@ -72,17 +75,28 @@ async def test_nodes_are_upgraded_one_by_one_and_then_the_feature_level_is_raise
             gap_s = max(later - earlier for earlier, later in pairwise(answered))
             print(f"{len(clients.records)} commands, all answered; longest time between two answers: {gap_s:.2f} s")
             assert gap_s < LONGEST_GAP_S
+            assert_equal(await pasts(cluster), is_complete=commit == WITH_LEVEL_3)
             (log, *_) = await check_against_logs(cluster, clients)
-        assert log.state.exchange.feature_level > 1
+        assert log.state.exchange.feature_level == NEWEST_LEVEL
         assert list(log.state.exchange.nodes) == cluster.node_ids
 
         # Whoever goes back is kept out, and has lost nothing when the new release runs again.
+        logged = len(cluster.log_path("n3").read_text())
+
+        def is_refused():
+            return "refus" in cluster.log_path("n3").read_text()[logged:]
+
         cluster.start(*cluster.node_ids[:2])
         cluster.upgraded.remove("n3")
         cluster.start("n3")
         await cluster.wait_for_leader_among("n1", "n2")
-        refusal = "node n3 runs a release without feature levels"
-        await wait_for(lambda: refusal in cluster.log_path("n1").read_text(), "a refusal")
+        if commit == WITHOUT_LEVELS:
+            refusal = "node n3 runs a release without feature levels"
+            await wait_for(lambda: refusal in cluster.log_path("n1").read_text(), "a refusal")
+        else:
+            # It cannot read its snapshot or its log and stops, or it is refused.
+            await wait_for(lambda: not cluster.is_running("n3") or is_refused(), "the end of n3, or a refusal")
+        cluster.kill("n3")
         cluster.upgraded.add("n3")
-        await cluster.restart("n3")
+        cluster.start("n3")
         await cluster.wait_for_rest()

@@ -1,0 +1,173 @@
+"""Asks the nodes which part of the log their histories cover, and compares what they have."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+import msgspec
+
+from raftbook.client.http import COMPLETE_HEADER
+from raftbook.errors import ProblemError, UnreachableError
+from raftbook.vocabulary.types import MAX_INTEGER
+
+if TYPE_CHECKING:
+    from raftbook.client.client import RaftbookClient
+
+Indexes = tuple[int, int]
+"""The first and the last of some log indexes."""
+
+_CHECKSUM_WAIT_S: Final = 60.0
+_NOT_FOUND: Final = 404
+
+
+class NodeHistory(NamedTuple):
+    """What the history of one node covers.
+
+    | `state` | |
+    |---|---|
+    | `ready` | It has all from log index `kept_from` on, except for its `gaps`. Its limits have removed the rest. |
+    | `older_release` | It has all from `kept_from` on. Its release tells no more, so its content cannot be compared. |
+    | `none` | Its release has no history. |
+    | `catching_up`, `unknown` | It does not answer. `problem` says why. |
+    """
+
+    node_id: str
+    state: Literal["ready", "older_release", "none", "catching_up", "unknown"]
+    kept_from: int = 0
+    gaps: tuple[Indexes, ...] = ()
+    problem: str | None = None
+
+    @property
+    def parts(self) -> list[Indexes]:
+        """What it is known to have. The last part has no end, since the node follows the log."""
+        if self.state not in ("ready", "older_release"):
+            return []
+        return _without([(max(1, self.kept_from), MAX_INTEGER)], self.gaps)
+
+    @property
+    def complete_from(self) -> int | None:
+        """From this log index on, nothing is missing. 0 if nothing is missing at all, None if it is not known."""
+        if not self.parts:
+            return None
+        first, _ = self.parts[-1]
+        return first if first > 1 else 0
+
+
+def _without(parts: Iterable[Indexes], taken: Iterable[Indexes]) -> list[Indexes]:
+    rest = [*parts]
+    for begin, end in taken:
+        sides = (side for first, last in rest for side in ((first, min(last, begin - 1)), (max(first, end + 1), last)))
+        rest = [(first, last) for first, last in sides if first <= last]
+    return rest
+
+
+def unfinished(histories: Sequence[NodeHistory]) -> tuple[str, ...]:
+    """The nodes whose history does not answer, or has a gap of which another node has a part. Pure."""
+    parts = [part for history in histories for part in history.parts]
+    return tuple(
+        history.node_id
+        for history in histories
+        if history.problem is not None or _without(history.gaps, parts) != [*history.gaps]
+    )
+
+
+def lost_with(leaving: NodeHistory, others: Sequence[NodeHistory]) -> list[Indexes]:
+    """What the cluster loses with the history of a node. If that does not answer, what it may lose. Pure.
+
+    Limits remove the beginning at each node at another moment. That is no loss, unless this node still has everything.
+    """
+    parts = leaving.parts if leaving.problem is None else [(1, MAX_INTEGER)]
+    kept = [part for other in others for part in other.parts]
+    if leaving.complete_from != 0:
+        kept += [(1, other.kept_from - 1) for other in others if other.kept_from > 1]
+    return _without(parts, kept)
+
+
+def shared_parts(histories: Sequence[NodeHistory], index: int) -> list[tuple[Indexes, list[str]]]:
+    """The parts of the log up to `index` that several nodes can compare, each with these nodes. Pure."""
+    parts = [(one.node_id, part) for one in histories if one.state == "ready" for part in one.parts]
+    edges = sorted({min(edge, index + 1) for _, (first, last) in parts for edge in (first, last + 1)})
+    found = [
+        ((begin, end - 1), [node_id for node_id, (first, last) in parts if first <= begin <= last])
+        for begin, end in pairwise(edges)
+    ]
+    return [(part, node_ids) for part, node_ids in found if len(node_ids) > 1]
+
+
+class _Gap(msgspec.Struct):
+    first: int
+    last: int
+
+
+class Checksum(msgspec.Struct, frozen=True):
+    last: int
+    item_count: int
+    crc32: int
+
+
+class _History(msgspec.Struct):
+    kept_from: int
+    gaps: list[_Gap]
+    checksum: Checksum | None = None
+
+
+async def ask_histories(nodes: Mapping[str, RaftbookClient], *, at_least: int, wait_s: float) -> list[NodeHistory]:
+    """`nodes` has a client for each node alone. Each gets `wait_s` to bring its history up to log index `at_least`."""
+    parameters = {"at_least": str(at_least), "wait_s": str(wait_s)}
+
+    async def ask(node_id: str, node: RaftbookClient) -> NodeHistory:
+        try:
+            try:
+                answer = await node.get("/v1/history", parameters, wait_s=2 * wait_s)
+            except ProblemError as error:
+                if error.status != _NOT_FOUND:
+                    raise
+                answer = await node.get("/v1/trades", {**parameters, "limit": "1"}, wait_s=2 * wait_s)
+                return NodeHistory(node_id, "older_release", int(answer.headers.get(COMPLETE_HEADER, 0)))
+            history = msgspec.convert(answer.document, _History)
+        except ProblemError as error:
+            if error.status == _NOT_FOUND:
+                return NodeHistory(node_id, "none")
+            return NodeHistory(
+                node_id, "catching_up" if error.code == "not_caught_up" else "unknown", problem=str(error)
+            )
+        except (UnreachableError, msgspec.ValidationError) as error:
+            return NodeHistory(node_id, "unknown", problem=str(error))
+        return NodeHistory(node_id, "ready", history.kept_from, tuple((gap.first, gap.last) for gap in history.gaps))
+
+    return await asyncio.gather(*(ask(node_id, node) for node_id, node in nodes.items()))
+
+
+async def ask_checksums(nodes: Mapping[str, RaftbookClient], part: Indexes) -> list[dict[str, Checksum]]:
+    """The checksums of `part` by node, for one piece after the other. Each node reads all of it from its disk.
+
+    Raises the errors of a read.
+    """
+    first, last = part
+    found = []
+    up_to = last
+    while first <= last:
+        parameters = {"checksum_from": str(first), "checksum_to": str(up_to), "wait_s": str(_CHECKSUM_WAIT_S)}
+        answers = await asyncio.gather(
+            *(node.get("/v1/history", parameters, wait_s=_CHECKSUM_WAIT_S) for node in nodes.values()),
+            return_exceptions=True,  # So that no request goes on after a failure.
+        )
+        checksums = {}
+        for node_id, answer in zip(nodes, answers, strict=True):
+            if isinstance(answer, BaseException):
+                raise answer
+            if (checksum := msgspec.convert(answer.document, _History).checksum) is not None:
+                checksums[node_id] = checksum
+        ends = {checksum.last for checksum in checksums.values()}
+        if len(checksums) < len(nodes):
+            # A limit has removed the beginning meanwhile, and goes on removing.
+            first, up_to = first + 1 + (last - first) // 16, last
+        elif len(ends) > 1:
+            up_to = min(ends)
+        else:
+            found.append(checksums)
+            first, up_to = min(ends) + 1, last
+    return found

@@ -1,0 +1,60 @@
+"""`raftbook cluster remove-node` says "removed" only when the node may be switched off."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cli.errors import ExitCode
+from raftbook.gateway import make_app
+from raftbook.vocabulary.commands import RaiseLevel
+from raftbook.vocabulary.types import NEWEST_LEVEL
+from tests.cli.command_line import run
+from tests.support.direct_service import DirectService, make_config
+from tests.support.server import free_listener, serve, url_of
+
+
+class Service(DirectService):
+    voters = ("n1", "n2")
+    next_vote = "n2 loses its vote when more of the voters answer"
+
+
+@pytest.fixture
+async def node(monkeypatch):
+    """n1 of two nodes. It has a gap in its history, and n2 is down."""
+    monkeypatch.setattr("cli.removal.VOTE_WAIT_S", 0.0)
+    listener = free_listener()
+    service = Service(make_config(url_of(listener).removeprefix("http://"), "127.0.0.1:9"))
+    service.unreachable_nodes.add("n2")
+    for command in (RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in service.config.nodes)):
+        service.execute(command)
+    async with serve(make_app(service), listener) as url:
+
+        async def remove(*options):
+            return await asyncio.to_thread(run, "cluster", "remove-node", "n2", "--url", url, "-o", "table", *options)
+
+        yield service, remove
+
+
+async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node):
+    service, remove = node
+    waiting = await remove()
+    assert (waiting.exit_code, waiting.stdout) == (ExitCode.OUTCOME_UNKNOWN, "")
+    assert service.next_vote in " ".join(waiting.stderr.split())
+    service.voters = ("n1",)
+    removed = await remove()
+    assert (removed.exit_code, removed.stdout) == (0, "n2 is removed. You can switch it off.\n")
+
+
+async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on_request(node):
+    service, remove = node
+    service.voters = ("n1",)
+    service.history.store.cut(0)
+    service.restore_from_itself()
+    refused = await remove()
+    assert refused.exit_code == ExitCode.FAILED
+    assert "--accept-history-loss" in refused.stderr
+    assert service.state.exchange.nodes["n2"].removed_at is None
+    assert (await remove("--accept-history-loss")).exit_code == 0
+    assert service.state.exchange.nodes["n2"].removed_at is not None
