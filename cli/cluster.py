@@ -246,12 +246,13 @@ def remove_node(
     accept_history_loss: bool = options.flag(
         "--accept-history-loss", "Remove the node even if no other node has all of its history."
     ),
+    wait_s: float = options.duration("--wait", "How long to wait until the node has lost its vote.", default=15.0),
     access: Access,
     output: options.Output = None,
 ) -> None:
     """Removes a node, and waits until it has lost its vote. Then you can switch it off.
 
-    The exit code is 1 if the removal is refused, and 3 if the node still has its vote after 15 seconds.
+    The exit code is 1 if the removal is refused, and 3 if the node still has its vote after --wait.
     """
     from cli.removal import why_history_is_needed, why_still_voting
 
@@ -262,7 +263,9 @@ def remove_node(
         if not accept_history_loss and (reason := await why_history_is_needed(client, cluster, node_id)):
             return {"status": "rejected", "detail": reason}
         report = await _submit(client, {"op": "remove_node", "node_id": node_id})
-        if report["status"] == "accepted" and (reason := await why_still_voting(client, cluster, node_id)):
+        if report["status"] == "accepted" and (
+            reason := await why_still_voting(client, cluster, node_id, wait_s=wait_s)
+        ):
             raise OutcomeUnknownError(
                 f"{node_id} is leaving, but may still have its vote: {reason}. Do not switch it off yet. It stops by "
                 "itself when it has lost its vote; run this again to wait for that"

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 HISTORY_WAIT_S: Final = 3.0
-VOTE_WAIT_S: Final = 15.0
 _READ_WAIT_S: Final = 2.0
 _LOOK_AGAIN_S: Final = 0.2
 
@@ -52,14 +51,14 @@ def refusal(leaving: NodeHistory, others: Sequence[NodeHistory]) -> str:
     )
 
 
-async def why_still_voting(client: RaftbookClient, cluster: Json, node_id: str) -> str:
+async def why_still_voting(client: RaftbookClient, cluster: Json, node_id: str, *, wait_s: float) -> str:
     """Waits until a removed node has lost its vote for good. Returns what is missing; empty if nothing is.
 
     The read goes through the log. So a list of voters that was under way before the removal is in the answer.
     """
     others = [node for node in cluster["nodes"] if node["id"] != node_id and node["reachable"]]
     parameters = {"consistency": "linearizable", "wait_s": str(_READ_WAIT_S)}
-    give_up_at = time.monotonic() + VOTE_WAIT_S
+    give_up_at = time.monotonic() + wait_s
     reason = "no other node answers"
     while True:
         # The leader comes last, since only it says what it waits for.

@@ -10,7 +10,6 @@ from cli.errors import ExitCode
 from raftbook.gateway import make_app
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL
-from tests.cli.command_line import run
 from tests.support.direct_service import DirectService, make_config
 from tests.support.server import free_listener, serve, url_of
 
@@ -21,9 +20,8 @@ class Service(DirectService):
 
 
 @pytest.fixture
-async def node(monkeypatch):
-    """n1 of two nodes. It has a gap in its history, and n2 is down."""
-    monkeypatch.setattr("cli.removal.VOTE_WAIT_S", 0.0)
+async def node(raftbook):
+    """n1 of two nodes. n2 is down."""
     listener = free_listener()
     service = Service(make_config(url_of(listener).removeprefix("http://"), "127.0.0.1:9"))
     service.unreachable_nodes.add("n2")
@@ -32,7 +30,8 @@ async def node(monkeypatch):
     async with serve(make_app(service), listener) as url:
 
         async def remove(*options):
-            return await asyncio.to_thread(run, "cluster", "remove-node", "n2", "--url", url, "-o", "table", *options)
+            arguments = ("cluster", "remove-node", "n2", "--url", url, "--wait", "0.1", "-o", "table", *options)
+            return await asyncio.to_thread(raftbook, *arguments)
 
         yield service, remove
 

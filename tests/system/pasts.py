@@ -21,7 +21,7 @@ async def pasts(cluster: SystemCluster) -> dict[str, dict[str, Any]]:
             past: dict[str, Any] = {"complete from": int(answer.headers["Raftbook-Complete-From"])}
             for what in ("fills", "orders", "trades"):
                 past[what] = [row async for page in at.history(what) for row in page]
-            past["candles"] = [(await at.candles("ACME", interval))["candles"] for interval in ("1m", "1d")]
+            past["candles"] = [await at.candles("ACME", interval) for interval in ("1m", "1d")]
             found[node_id] = past
     return found
 
