@@ -579,12 +579,22 @@ def _find_checksum(connection: Connection, question: FindChecksum) -> Steps[Chec
         return Checksum(question.after, 0, 0)
     count = value = 0
     through = min(question.up_to, part.up_to)
-    for items in _pieces_after(connection, question.after):
+    begins_at = question.after  # No item of the next block has a lower log index.
+    sql = "SELECT last_index, item_count, items FROM blocks WHERE last_index > ? ORDER BY last_index, number"
+    blocks = ((*row[:2], zlib.decompress(row[2])) for row in connection.execute(sql, (question.after,)))
+    fresh = connection.execute("SELECT ?, item_count, items FROM fresh ORDER BY number", (MAX_INTEGER,))
+    for last_index, item_count, raw in chain(blocks, fresh):
         if count >= CHECKSUM_ITEMS:
-            through = min(through, _index_of(items[0]))
-        end = bisect_right(items, through, key=_index_of)
-        count, value = count + end, zlib.crc32(b"".join(items[:end]), value)
-        if end < len(items):
+            through = min(through, begins_at)
+        if question.after < begins_at and last_index <= through:
+            count, value = count + item_count, zlib.crc32(raw, value)  # It need not be split, which takes longer.
+            begins_at = last_index
+        else:
+            items = split_events(raw, item_count)
+            inside = [item for item in items if question.after < _index_of(item) <= through]
+            count, value = count + len(inside), zlib.crc32(b"".join(inside), value)
+            begins_at = _index_of(items[-1])
+        if begins_at > through:
             break
         yield
     return Checksum(through, count, value)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+import zlib
 from datetime import datetime
 from itertools import pairwise
 
@@ -11,17 +12,19 @@ import msgspec
 import pytest
 
 from raftbook.history import store as store_module
-from raftbook.history.items import ACCEPTED
+from raftbook.history.items import ACCEPTED, place_of
 from raftbook.history.questions import (
     CLOSES,
     TAKER,
     Find,
     FindAcceptances,
     FindCandles,
+    FindChecksum,
     FindDays,
     FindEnds,
     FindItems,
 )
+from raftbook.history.selection import items_of
 from raftbook.history.store import Store, decompress
 from raftbook.market_data.candles import CANDLE_INTERVALS
 from raftbook.vocabulary.codes import ORDER_FILLED
@@ -261,6 +264,19 @@ def test_what_is_removed_is_the_oldest_and_every_answer_says_so(store, played):
     while store.remove_oldest():
         pass
     assert len(answered(store, Find("fills", 100_000)).answers) < 24 * 2
+
+
+@pytest.mark.parametrize("most_items", [50, 100_000])
+def test_a_checksum_is_that_of_the_items_however_they_are_packed(store, played, monkeypatch, most_items):
+    monkeypatch.setattr("raftbook.history.questions.CHECKSUM_ITEMS", most_items)
+    told = played.told.values()
+    items = [item for one in told for item in items_of(one.events, one.event_count, one.filled, one.filled_count)]
+    for after, up_to in ((0, played.index), (0, 1), *((at, at + 40) for at in range(840, 860))):
+        found = answered(store, FindChecksum(after, up_to))
+        assert after < found.through <= up_to
+        assert found.through == up_to or found.item_count >= most_items
+        inside = [item for item in items if after < place_of(item).log_index <= found.through]
+        assert (found.item_count, found.value) == (len(inside), zlib.crc32(b"".join(inside)))
 
 
 def test_a_search_under_way_holds_up_no_sync(tmp_path):

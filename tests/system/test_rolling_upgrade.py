@@ -90,13 +90,18 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
         cluster.upgraded.remove("n3")
         cluster.start("n3")
         await cluster.wait_for_leader_among("n1", "n2")
+        # It stops since it cannot read its snapshot or its log, or it is refused.
+        await wait_for(lambda: not cluster.is_running("n3") or is_refused(), "the end of n3, or a refusal")
+        cluster.kill("n3")
         if commit == WITHOUT_LEVELS:
+            # It is also kept out if it has no files that stop it.
+            kept = cluster.data_folder("n3").rename(tmp_path / "kept")
+            cluster.start("n3")
             refusal = "node n3 runs a release without feature levels"
             await wait_for(lambda: refusal in cluster.log_path("n1").read_text(), "a refusal")
-        else:
-            # It cannot read its snapshot or its log and stops, or it is refused.
-            await wait_for(lambda: not cluster.is_running("n3") or is_refused(), "the end of n3, or a refusal")
-        cluster.kill("n3")
+            cluster.kill("n3")
+            cluster.wipe("n3")
+            kept.rename(cluster.data_folder("n3"))
         cluster.upgraded.add("n3")
         cluster.start("n3")
         await cluster.wait_for_rest()
