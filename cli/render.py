@@ -344,5 +344,5 @@ def verification_table(verification: Verification) -> FittingTable:
         else:
             verdict = ("agrees", "green") if verification.has_enough_nodes else ("alone", "")
         row = {"node": node.node_id, "address": node.url, "digest": node.chain_digest, "verdict": verdict}
-        rows.append(row | histories.get(node.node_id, {}))
+        rows.append({**row, **histories.get(node.node_id, {})})
     return FittingTable(f"{outcome}, {at_index}", COMPARED_NODES, rows)

@@ -68,6 +68,12 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
                     cluster.upgraded ^= {node_id}  # The first one goes back, and is upgraded again.
                     await cluster.restart(node_id)
                     await clients.progress()
+                    if cluster.upgraded == {first, second}:
+                        verification = await clients.at(second).verify()
+                        assert verification.agree, verification
+                        states = {history.node_id: history.state for history in verification.histories}
+                        older = "none" if commit == WITHOUT_LEVELS else "older_release"
+                        assert states == {first: "ready", second: "ready", leader: older}
                 await asyncio.to_thread(reading.follow, after)
                 await clients.progress()
             attempts = [attempt for record in clients.records for attempt in record.attempts]
