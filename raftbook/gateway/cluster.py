@@ -61,7 +61,7 @@ class ClusterHandlers(Handlers):
             "leader": self._service.status().leader,
             "quorum": self._service.reaches_majority,
             "feature_level": self._service.state.exchange.feature_level,
-            "voters": self._service.state.voters or [node.id for node in self._service.config.founders],
+            "voters": self._service.voters,
             **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
             "nodes": nodes,
         }

@@ -15,6 +15,7 @@ from tests.support.server import free_listener, serve, url_of
 
 
 class Service(DirectService):
+    voters = ("n1", "n2")
     next_vote = "n2 loses its vote when more of the voters answer"
 
 
@@ -40,14 +41,14 @@ async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node):
     waiting = await remove()
     assert (waiting.exit_code, waiting.stdout) == (ExitCode.OUTCOME_UNKNOWN, "")
     assert service.next_vote in " ".join(waiting.stderr.split())
-    service.state.voters = ("n1",)
+    service.voters = ("n1",)
     removed = await remove()
     assert (removed.exit_code, removed.stdout) == (0, "n2 is removed. You can switch it off.\n")
 
 
 async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on_request(node):
     service, remove = node
-    service.state.voters = ("n1",)
+    service.voters = ("n1",)
     service.history.store.cut(0)
     service.restore_from_itself()
     refused = await remove()

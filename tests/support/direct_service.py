@@ -246,6 +246,10 @@ class DirectService:
         )
 
     @property
+    def voters(self) -> tuple[str, ...]:
+        return tuple(node.node_id for node in self.nodes.members if node.is_voter)
+
+    @property
     def reaches_majority(self) -> bool:
         voters = [peer for peer in self.cluster() if peer.is_voter]
         return 2 * sum(peer.reachable for peer in voters) > len(voters)

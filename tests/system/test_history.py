@@ -90,7 +90,7 @@ async def test_the_node_with_the_only_complete_history_is_not_removed(make_clust
     with (cluster.data_folder(joined) / "history" / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         cluster.start(joined)
-        await cluster.wait_for_role(joined, "follower", "leader")
+        await cluster.wait_for_leader_among("n1", joined)
         refused = await command(cluster, "n1", "cluster", "remove-node", "n1")
         assert (refused.returncode, refused.stdout) == (ExitCode.FAILED, "")
         assert "the only node that has the history" in refused.stderr

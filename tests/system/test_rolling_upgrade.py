@@ -93,9 +93,9 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
             return "refus" in cluster.log_path("n3").read_text()[logged:]
 
         cluster.start(*cluster.node_ids[:2])
+        await cluster.wait_for_leader_among("n1", "n2")
         cluster.upgraded.remove("n3")
         cluster.start("n3")
-        await cluster.wait_for_leader_among("n1", "n2")
         # It stops since it cannot read its snapshot or its log, or it is refused.
         await wait_for(lambda: not cluster.is_running("n3") or is_refused(), "the end of n3, or a refusal")
         cluster.kill("n3")
