@@ -272,6 +272,11 @@ class NodeService:
         return self._member.identity.cluster_id
 
     @property
+    def earlier_cluster_ids(self) -> tuple[str, ...]:
+        """The ids of the clusters from which this one was recovered or restored."""
+        return () if self._folder.binding is None else self._folder.binding.earlier_ids
+
+    @property
     def foreign_nodes(self) -> Mapping[str, str]:
         """The nodes of other clusters of this name that this one has met lately, each with a sentence that says so."""
         return self._transport.foreign

@@ -55,6 +55,8 @@ def make_config(*api_addresses: str, **limits: int) -> Config:
 
 class DirectService:
     next_vote = ""
+    cluster_id: str | None = None
+    earlier_cluster_ids: tuple[str, ...] = ()
 
     def __init__(self, config: Config | None = None, node_id: str = "n1") -> None:
         self.config = config or make_config()
