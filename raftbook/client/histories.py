@@ -26,22 +26,21 @@ _NOT_FOUND: Final = 404
 class NodeHistory(NamedTuple):
     """What the history of one node covers.
 
-    | `state` | |
-    |---|---|
-    | `ready` | It has all from log index `kept_from` on, except for its `gaps`. Its limits have removed the rest. |
-    | `older_release` | It has all from `kept_from` on. Its release tells no more, so its content cannot be compared. |
-    | `none` | Its release has no history. |
-    | `catching_up`, `unknown` | It does not answer. `problem` says why. |
+    If `state` is `ready`, it has everything from log index `kept_from` on, except for its `gaps`. Each gap has its
+    first and its last log index. Limits have removed what came before `kept_from`.
+
+    With `older_release`, only `kept_from` is known, and the content cannot be compared. With `none`, the node's release
+    has no history. With `catching_up` and `unknown`, the history does not answer, and `problem` says why.
     """
 
     node_id: str
     state: Literal["ready", "older_release", "none", "catching_up", "unknown"]
     kept_from: int = 0
-    gaps: tuple[Indexes, ...] = ()
+    gaps: tuple[tuple[int, int], ...] = ()
     problem: str | None = None
 
     @property
-    def parts(self) -> list[Indexes]:
+    def parts(self) -> list[tuple[int, int]]:
         """What it is known to have. The last part has no end, since the node follows the log."""
         if self.state not in ("ready", "older_release"):
             return []

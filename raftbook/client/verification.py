@@ -49,8 +49,7 @@ class Verification(NamedTuple):
     holds the ids of the nodes that could not be compared.
 
     `histories` says what the history of each compared node covers. `odd_histories` holds the ids of the nodes whose
-    history differs from the majority. `unfinished_histories` holds those whose history does not answer, or has a gap
-    where another one has none.
+    history differs from the majority.
     """
 
     compared_index: int | None
@@ -62,6 +61,7 @@ class Verification(NamedTuple):
 
     @property
     def unfinished_histories(self) -> tuple[str, ...]:
+        """The ids of the nodes whose history does not answer, or has a gap where another one has none."""
         return unfinished(self.histories)
 
     @property
