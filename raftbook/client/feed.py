@@ -45,7 +45,8 @@ class Feed:
 
     Raises:
         UnreachableError: no node answers when the feed starts, or later for `reconnect_timeout_s`.
-        ProblemError: there is no such symbol, or the API key does not allow this feed.
+        ProblemError: there is no such symbol, the API key does not allow this feed, or only nodes of another cluster
+            answer (`wrong_cluster`).
     """
 
     url: str | None
@@ -71,6 +72,8 @@ class Feed:
         self._patience_s = reconnect_timeout_s
         self._connection: StreamConnection | None = None
         self._was_connected = False
+        self._lacked_cluster_id = False
+        """The client knew no id of its cluster when the last connection was opened."""
         self._is_closed = False
         self._losses = 0
         """Lost connections in a row, without a message or STEADY_S between them."""
@@ -211,6 +214,9 @@ class Feed:
                 break
             self._connection = connection
             self._is_at_stale_node = False
+            if self._lacked_cluster_id and self._streams.http.cluster_id is not None:
+                self.start_again()  # The id may come from a recovery, and then the sequences differ.
+            self._lacked_cluster_id = self._streams.http.cluster_id is None
             try:
                 await self._subscribe(connection)
                 if self._freshness.is_in_doubt:

@@ -15,6 +15,7 @@ from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, is_h
 from raftbook.client.reasons import reason_of
 from raftbook.client.tables import Table
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
+from raftbook.security.signing import CLUSTER_ID_HEADER
 
 if TYPE_CHECKING:
     import ssl
@@ -67,7 +68,7 @@ class HttpExchange:
         self.streams: set[StreamConnection] = set()
         """The open WebSockets."""
         self._cluster: dict[str, str] = {}
-        """The header that names the cluster, from the first answer on: a node of another cluster refuses it."""
+        """The headers with the first name and id of a cluster that were seen. Any other cluster refuses them."""
         self._logins: dict[str, dict[str, str]] = {}
         """URL -> the header with the login for the proxy before the node, if there is one."""
         self._http = httpx.AsyncClient(
@@ -156,9 +157,19 @@ class HttpExchange:
             raise unreachable({url: reason_of(error, tls)}) from error
         except httpx.TransportError as error:
             raise LostAnswerError(f"{url} did not answer ({reason_of(error, tls)})") from error
-        if not self._cluster and CLUSTER_HEADER in response.headers:
-            self._cluster = {CLUSTER_HEADER: response.headers[CLUSTER_HEADER]}
+        self.pin_cluster(response.headers)
         return response
+
+    @property
+    def cluster_id(self) -> str | None:
+        """The id of the only cluster that this client talks to. None until a node has told one."""
+        return self._cluster.get(CLUSTER_ID_HEADER)
+
+    def pin_cluster(self, headers: Mapping[str, str]) -> None:
+        """Takes the headers of an answer, and keeps the name and the id of the first cluster."""
+        name = headers.get(CLUSTER_HEADER)
+        if name is not None and self._cluster.setdefault(CLUSTER_HEADER, name) == name and CLUSTER_ID_HEADER in headers:
+            self._cluster.setdefault(CLUSTER_ID_HEADER, headers[CLUSTER_ID_HEADER])
 
 
 def _answer(url: str, response: httpx.Response) -> Answer:

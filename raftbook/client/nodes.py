@@ -83,13 +83,19 @@ def another_may_serve(error: RaftbookError) -> bool:
     return isinstance(error, UnreachableError) or (isinstance(error, ProblemError) and error.status in (421, 503, 507))
 
 
+def is_wrong_cluster(error: RaftbookError) -> bool:
+    """If `failure_of_all` returns such an error, no node of the client's own cluster answers."""
+    return isinstance(error, ProblemError) and error.status == 421
+
+
 def may_serve_later(error: RaftbookError) -> bool:
     """Whether the same request may succeed later, at this node or another. Nothing was taken.
 
-    Waiting does not help against `too_many_subscriptions`, although its status is 429 too.
+    Waiting does not help against `too_many_subscriptions`, although its status is 429 too, nor against
+    `wrong_cluster`.
     """
     is_rate = isinstance(error, ProblemError) and error.status == 429 and error.code != "too_many_subscriptions"
-    return is_rate or another_may_serve(error)
+    return is_rate or (another_may_serve(error) and not is_wrong_cluster(error))
 
 
 def asked_pause_s(error: RaftbookError, *, at_most_s: float) -> float:
@@ -107,10 +113,11 @@ def may_have_been_taken(problem: ProblemError) -> bool:
 
 
 def failure_of_all(failures: Sequence[RaftbookError]) -> RaftbookError:
-    """One error for the failures of all nodes. An answer is preferred, since it says more than a missing one."""
+    """One error for the failures of all nodes. An answer is preferred, above all one of the own cluster."""
     assert failures, "at least one node was asked"
     reasons: dict[str, str] = {}
-    for failure in reversed(failures):
+    latest_first = reversed(failures)
+    for failure in sorted(latest_first, key=is_wrong_cluster):
         if not isinstance(failure, UnreachableError):
             return failure
         reasons = failure.reasons | reasons

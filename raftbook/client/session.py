@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
-from raftbook.client.nodes import another_may_serve, asked_pause_s, may_have_been_taken, may_serve_later
+from raftbook.client.nodes import asked_pause_s, may_have_been_taken, may_serve_later
 from raftbook.client.stream_connection import StreamConnection, StreamEndedError, Streams, pause, problem_of_message
 from raftbook.client.submitting import ATTEMPT_WAIT_S, Delivery, is_definite, may_be_repeated, with_not_after
 from raftbook.errors import BusyError, ProblemError, UnreachableError
@@ -286,7 +286,7 @@ class Session:
         if problem.status == 429:
             loop = asyncio.get_running_loop()
             loop.call_later(problem.retry_after_s or 0.1, self._send_later, command)
-        elif another_may_serve(problem):
+        elif may_serve_later(problem):
             self._leave(str(problem))
         elif may_have_been_taken(problem):
             command.delivery.lost([0])

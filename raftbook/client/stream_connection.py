@@ -152,6 +152,8 @@ class Streams:
         if self.http.is_closed:  # Closed during the handshake.
             await websocket.close()
         self._check_open()
+        if websocket.response is not None:
+            self.http.pin_cluster(websocket.response.headers)
         return StreamConnection(url, websocket, self._encoding, self.http)
 
     def _check_open(self) -> None:
@@ -199,6 +201,7 @@ _STATUS_OF_CODE: Final = {
     "key_revoked": 401,
     "forbidden": 403,
     "unknown_symbol": 404,
+    "wrong_cluster": 421,
     "internal_error": 503,
 }
 """The status for errors of subscriptions, which have none. With 503, another node may succeed."""

@@ -11,7 +11,7 @@ If a node fails while it handles a command, nobody knows whether the command was
 | any other (`replace`, `cancel_all`, `set_status`, `uncross`, fees, credit, keys) | is not sent again: a delayed duplicate could run after the next command and undo it. OutcomeUnknownError says until when it may run |
 
 A command that a node refused to take (busy, draining, not caught up, disk full) was not taken, so it always goes to the
-next node.
+next node. No copy goes to a cluster with another id: every request names the id (http.py), and such a cluster refuses it.
 
 All copies of a command have the same `not_after`, which is set before the first is sent. So once one copy is refused, no
 later copy is accepted (raftbook/engine/refused_orders.py), and after that time no copy is executed. The client counts it
@@ -28,7 +28,7 @@ import msgspec
 
 from raftbook.client.arguments import named_order_ids
 from raftbook.client.http import Answer, HttpExchange, LostAnswerError, documents_of, unexpected_answer
-from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, may_have_been_taken
+from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, is_wrong_cluster, may_have_been_taken
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.json_format import value_of_field
 from raftbook.json_format.fields import MAX_VALID_FOR_S
@@ -111,8 +111,11 @@ class Submitting:
                 break
             self._nodes.move_on(url)
             if len(refusals) >= len(self._nodes):
+                failure = failure_of_all(refusals[-len(self._nodes) :])
                 if not delivery.is_in_doubt:
-                    raise failure_of_all(refusals)
+                    raise failure
+                if is_wrong_cluster(failure):
+                    raise delivery.outcome_unknown(str(failure)) from failure
                 await asyncio.sleep(ROUND_PAUSE_S)
             if clock() >= deadline:
                 break

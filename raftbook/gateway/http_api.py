@@ -20,7 +20,7 @@ from starlette.responses import Response
 from starlette.routing import Route, WebSocketRoute
 from starlette.types import Scope
 
-from raftbook.errors import ProblemError, RaftbookError
+from raftbook.errors import NotReadyError, ProblemError, RaftbookError
 from raftbook.gateway.access import AccessControl
 from raftbook.gateway.accounts import AccountHandlers
 from raftbook.gateway.cluster import ClusterHandlers
@@ -43,10 +43,11 @@ from raftbook.gateway.stream_commands import PATH as STREAM_PATH
 from raftbook.gateway.stream_session import StreamServer
 from raftbook.node.config import SecurityConfig
 from raftbook.node.service import NodeService
-from raftbook.security.signing import LOG_TIME_HEADER, NODE_HEADER
+from raftbook.security.signing import CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
 
 CLUSTER_HEADER: Final = "Raftbook-Cluster"
 """The cluster's name, percent-encoded. A client repeats it, so that any other cluster refuses the request."""
+_ABOUT_THE_NODE: Final = ("/healthz", "/readyz", "/v1/node")
 
 
 def make_app(service: NodeService, *, server: Callable[[], ServerFigures] = ServerFigures) -> Starlette:
@@ -75,7 +76,10 @@ def make_app(service: NodeService, *, server: Callable[[], ServerFigures] = Serv
 
     def name_node(_: Scope) -> dict[str, str]:
         """The node and its start, which clients include in signatures, and the cluster."""
-        return {NODE_HEADER: service.origin, CLUSTER_HEADER: cluster}
+        headers = {NODE_HEADER: service.origin, CLUSTER_HEADER: cluster}
+        if (cluster_id := service.cluster_id) is not None:
+            headers[CLUSTER_ID_HEADER] = cluster_id
+        return headers
 
     def tell_state(scope: Scope) -> dict[str, str]:
         headers = {LOG_TIME_HEADER: str(service.log_time_now)}
@@ -85,13 +89,16 @@ def make_app(service: NodeService, *, server: Callable[[], ServerFigures] = Serv
 
     def check_cluster(scope: Scope) -> None:
         """A client may try an old address again, where another cluster runs now."""
-        expected = Headers(scope=scope).get(CLUSTER_HEADER)
+        headers = Headers(scope=scope)
+        expected = headers.get(CLUSTER_HEADER)
         if expected not in (None, cluster):
             detail = (
                 f"this node belongs to cluster {cluster}, and the request is for cluster {expected}; nothing was done; "
                 "check the address"
             )
             raise ProblemError(421, "wrong_cluster", detail)
+        if (expected_id := headers.get(CLUSTER_ID_HEADER)) is not None:
+            _check_cluster_id(service, expected_id, scope["path"])
 
     outside = [
         Middleware(AnswerHeaders, name_node),
@@ -102,6 +109,32 @@ def make_app(service: NodeService, *, server: Callable[[], ServerFigures] = Serv
     app = assemble(routes, stream, requests, config.security, outside, origins, access.count)
     app.state.stream, app.state.access, app.state.origins, app.state.requests = stream, access, origins, requests
     return app
+
+
+def _check_cluster_id(service: NodeService, expected_id: str, path: str) -> None:
+    """A node that knows no id may belong to any cluster. So it tells such a client only how it is."""
+    cluster_id, expected_id = service.cluster_id, expected_id[:64]
+    if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):
+        return
+    if cluster_id is None:
+        detail = (
+            f"the request is for the cluster with the id {expected_id}, and this node does not know the id of its "
+            "cluster yet; nothing was done; use another node"
+        )
+        raise problem_of(NotReadyError(detail))
+    is_successor = expected_id in service.earlier_cluster_ids
+    if is_successor:
+        detail = (
+            f"this cluster has the id {cluster_id}, and was recovered or restored from the one that the request is for "
+            f"({expected_id}); nothing was done. It may lack the latest orders and trades: connect anew, and read your "
+            "orders and balances again"
+        )
+    else:
+        detail = (
+            f"this node belongs to the cluster with the id {cluster_id}, and the request is for {expected_id}, from "
+            "which it was not recovered or restored; nothing was done; check the address"
+        )
+    raise ProblemError(421, "wrong_cluster", detail, members={"cluster_id": cluster_id, "is_successor": is_successor})
 
 
 def assemble(

@@ -32,6 +32,7 @@ _REF: Final = "#/components/schemas/{name}"
 _ABOUT: Final = """\
 Send any request to any node of the cluster. Each command is executed exactly once, at one place in one global order.
 The header `Raftbook-Log-Index` of every answer gives the log index of the state that it describes.
+Send the header `Raftbook-Cluster-Id` of the first answer with every request: a cluster with another id refuses it.
 
 Bodies and answers are JSON or, with the same fields, CBOR (`Content-Type`, `Accept`). Prices and quantities are decimal
 strings, times are nanoseconds since the epoch. Errors are `application/problem+json` (RFC 9457); programs should test

@@ -35,7 +35,8 @@ _READING_METHODS: Final = frozenset({"GET", "HEAD"})
 _PREFLIGHT_HEADERS: Final = {
     "Access-Control-Allow-Methods": "GET, HEAD, POST, PATCH, DELETE",
     "Access-Control-Allow-Headers": (
-        "Authorization, Content-Type, Raftbook-Key, Raftbook-Timestamp, Raftbook-Nonce, Raftbook-Signature"
+        "Authorization, Content-Type, Raftbook-Key, Raftbook-Timestamp, Raftbook-Nonce, Raftbook-Signature, "
+        "Raftbook-Cluster-Id"
     ),
     "Access-Control-Max-Age": "600",
     "Vary": "Origin",

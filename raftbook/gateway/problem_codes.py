@@ -43,7 +43,7 @@ OUTSIDE: Final[Codes] = {
     426: ("upgrade_required",),
     429: ("busy",),
     431: ("header_too_large",),
-    503: ("too_many_connections",),
+    503: ("too_many_connections", "not_caught_up"),
 }
 
 # For requests that need a key, if keys are required.

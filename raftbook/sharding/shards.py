@@ -168,6 +168,11 @@ def problem_from(shard: str, error: RaftbookError) -> ProblemError:
             f"{shard} refuses the key of the gateway ({detail}); start the gateway with "
             "RAFTBOOK_API_KEY set to a key that all shards accept"
         )
+    if code == "wrong_cluster":
+        detail = (
+            f"{shard} is not the cluster that the gateway has used so far ({detail}); if that is intended, restart the "
+            "gateway and its clients"
+        )
     if code == "unreachable":
         code, detail = "shard_unreachable", f"no node of {shard} answers ({detail}); try again when one is running"
     return ProblemError(

@@ -407,3 +407,16 @@ def test_a_503_says_that_nothing_was_taken_and_a_504_that_nobody_knows(error, st
     problem = problem_from("south", error)
     assert (problem.status, problem.code, problem.members["shard"]) == (status, code, "south")
     assert may_have_been_taken(problem) == (status == 504)
+
+
+async def test_a_shard_that_was_restored_gets_no_orders_and_the_others_go_on(market):
+    south = market.services["south"]
+    south.cluster_id = "0" * 32
+    await placed(market, beta("b1"))
+    south.cluster_id, taken = "1" * 32, south.taken
+    refused = await market.http.post("/v1/orders", json=beta("b2"))
+    assert (refused.status_code, refused.json()["code"], refused.json()["shard"]) == (421, "wrong_cluster", "south")
+    assert "restart the gateway" in refused.json()["detail"]
+    both = await market.http.post("/v1/commands", json=[command("new", order("a1")), command("new", beta("b3"))])
+    assert [report["status"] for report in both.json()] == ["accepted", "rejected"]
+    assert south.taken == taken

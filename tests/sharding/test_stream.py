@@ -11,6 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
+from raftbook.errors import ProblemError
 from raftbook.gateway import make_app
 from raftbook.node.config import LimitsConfig, SecurityConfig
 from raftbook.sharding.gateway import ShardGateway
@@ -241,3 +242,15 @@ async def test_a_shard_without_a_majority_is_told_by_its_symbols_and_the_other_g
 
         south.stale_since = None
         assert await client.hear() == {"type": "fresh", "symbol": "BETA"}
+
+
+async def test_feeds_and_orders_of_a_restored_shard_end_with_an_error(streams):
+    streams.services["south"].cluster_id = "0" * 32
+    async with RaftbookClient(streams.url) as client, client.feed("book", "BETA") as feed, client.session() as session:
+        await anext(feed)
+        streams.services["south"].cluster_id = "1" * 32
+        await streams.first_nodes["south"].aclose()
+        for attempt in (anext(feed), session.submit({"op": "new", **beta()})):
+            with pytest.raises(ProblemError, match="restart the gateway"):
+                await attempt
+        assert (await session.submit({"op": "new", **order("a1")}))["status"] == "accepted"

@@ -23,7 +23,7 @@ export class Api {
     this.#credentials = credentials;
   }
 
-  /** {document, node, logIndex} of a GET. Raises Refused, or the last node's TypeError where none answers. */
+  /** {document, node, logIndex} of a GET. Raises Refused, or the last node's error where none of this cluster answers. */
   async get(target) {
     const { current, all } = this.#nodes;
     let failure = null;
@@ -54,7 +54,7 @@ export class Api {
     }
   }
 
-  /** Asks who answers at the node's address. This needs no key. */
+  /** Asks who answers at the node's address. This needs no key. Raises an error if it is not a node of this cluster. */
   async identify(node) {
     await this.#fetch(node, "/healthz", {});
   }
@@ -69,6 +69,9 @@ export class Api {
 
   async #fetch(node, target, headers) {
     const response = await fetch(node.url + target, { headers, signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
+    if (!this.#nodes.belongs(node, response.headers.get("Raftbook-Cluster-Id"))) {
+      throw new Error("it is not a node of this cluster");
+    }
     clusterClock.heard(response.headers.get("Raftbook-Log-Time"));
     this.#nodes.heard(node, response.headers.get("Raftbook-Node"));
     return response;

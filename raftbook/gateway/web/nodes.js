@@ -8,6 +8,7 @@ export class NodeList {
   #nodes;
   #current;
   #first;
+  #clusterId = null;
 
   /** `origin` is where the page itself came from. GET /v1/cluster names the others. */
   constructor(origin) {
@@ -25,6 +26,16 @@ export class NodeList {
 
   byId(id) {
     return this.#nodes.find((node) => node.id === id) ?? null;
+  }
+
+  /**
+   * Whether an answer is from the cluster that the page shows: the first one that told its id. `clusterId` is null where the
+   * answer has none. Marks a node of another cluster with `isForeign`.
+   */
+  belongs(node, clusterId) {
+    this.#clusterId ??= clusterId;
+    node.isForeign = clusterId !== null && clusterId !== this.#clusterId;
+    return clusterId === this.#clusterId;
   }
 
   /** Notes who answered at the address of `node`; null where the answer does not say. */

@@ -155,17 +155,17 @@ export class Stream {
     };
   }
 
-  /** Shows the key. The node may have restarted since it last answered, so it is asked who it is each time. */
+  /** Shows the key. The node may have restarted, even in another cluster, so it is asked who it is each time. */
   async #introduce(socket, node) {
     try {
-      if (this.#credentials.signs) await this.#api.identify(node);
+      await this.#api.identify(node);
       const introduction = await this.#credentials.streamMessage(node.incarnation);
       if (socket !== this.#socket) return;
       this.#heardAt = performance.now();
       if (introduction === null) this.#ready();
       else this.#send(introduction);
     } catch (error) {
-      if (socket === this.#socket) this.#lost(`did not take the key (${error.message})`);
+      if (socket === this.#socket) this.#lost(`could not be used (${error.message})`);
     }
   }
 

@@ -59,10 +59,12 @@ export function showConnection({ phase, node, reason, latencyMs, staleSince, unr
     moving: `Moving to ${name}`,
     locked: "Key needed",
   };
-  setText(byId("connection-text"), unreachable ? "No node answers" : texts[phase]);
+  const isReplaced = unreachable && nodes.all.some((each) => each.isForeign);
+  setText(byId("connection-text"), isReplaced ? "Another cluster" : unreachable ? "No node answers" : texts[phase]);
   setText(byId("connection-latency"), phase === "live" && latencyMs !== null ? `${latencyMs.toFixed(latencyMs < 10 ? 1 : 0)} ms` : "");
   document.body.toggleAttribute("data-stale", phase !== "live" || staleSince !== null);
   const waiting = underWay === 0 ? "" : ` ${underWay === 1 ? "One command is" : `${underWay} commands are`} waiting for an answer.`;
+  if (isReplaced) return "The exchange was restored or replaced, and may lack your latest orders and trades. Reload the page to see it.";
   if (unreachable) return `No node answers. Trying again …${waiting} Prices may be out of date.`;
   if (phase === "locked") return `${keyProblem(reason, key)} Enter a key with the key button.`;
   if (staleSince !== null) return `Prices may be out of date: most nodes have been unreachable since ${showTime(staleSince)} UTC.${waiting}`;
