@@ -86,7 +86,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     },
     "Operate a cluster": {
         "verify": Place("cli.verify"),
-        "backup": Place("cli.backup"),
+        **dict.fromkeys(("backup", "restore"), Place("cli.backup")),
         "node": Place("cli.node", is_group=True),
         "gateway": Place("cli.gateway", is_group=True),
         "account": Place("cli.account", is_group=True),

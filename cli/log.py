@@ -255,7 +255,8 @@ def entry_line(entry: LogEntry) -> str:
     decoded = entry.decode()
     time = "" if decoded.timestamp is None else utc_time(decoded.timestamp)
     figures = (f"{decoded.command_count:,}", f"{len(entry.raw):,}")
-    line = _ENTRY_LINE.format(entry.log_index, entry.term, time, decoded.kind.value, *figures, _what(decoded))
+    what = entry.cluster_id or _what(decoded)
+    line = _ENTRY_LINE.format(entry.log_index, entry.term, time, decoded.kind.value, *figures, what)
     return line.rstrip()
 
 
@@ -337,11 +338,12 @@ def node_view(node: Json) -> Group:
     ranges = [f"{low} to {high}" if low < high else str(low) for low, high in node["rebuildable"]]
     rows: dict[str, Cell] = {
         "node": _whose(node),
+        "cluster id": node["cluster_id"] or "none",
         "term": str(node["term"]),
         "voted for": node["voted_for"] or "none",
         "voter": "yes" if node["voter"] else "no (a learner)",
         "entries": f"{first} to {last}" if first <= last else "none",
-        "known to be committed": f"up to {committed}" if committed else "none: no snapshot",
+        "known to be committed": f"up to {committed}" if committed else "none",
         "states that can be rebuilt": ", ".join(ranges) or "none",
     }
     if node["damage"] is not None:

@@ -160,6 +160,13 @@ def start_command(config: str | Path, node_id: str, data_dir: Path | None = None
     return f"raftbook node start --config {shlex.quote(str(config))} --id {node_id}{folder}"
 
 
+def new_id_advice(config: Config, cluster_id: str | None) -> str:
+    """A further line for messages, if the configuration names an earlier id of the cluster."""
+    if config.cluster.id in (None, cluster_id):
+        return ""
+    return f'\nNodes with empty folders need the new id. Write this in [cluster] on every node:\n  id = "{cluster_id}"'
+
+
 def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
     """Tells how far the node is. These messages replace its log."""
     from raftbook.node.logs import LEVEL_VARIABLE
@@ -199,7 +206,8 @@ def recover(
     from raftbook.node.runner import require_assertions
 
     require_assertions()
-    last_index, cluster_id = vote_alone(_loaded(config), node_id, data_dir, accept_loss=accept_loss)
+    loaded = _loaded(config)
+    last_index, cluster_id = vote_alone(loaded, node_id, data_dir, accept_loss=accept_loss)
     if not accept_loss:
         raise WrongUsageError(
             f"{node_id} has the log up to entry {last_index}. If it goes on alone, all later entries are lost, and "
@@ -209,7 +217,7 @@ def recover(
     told = (
         f"{node_id} has the only vote, and the log up to entry {last_index}. The cluster has the new id "
         f"{cluster_id}. Start the node:\n  {again}\n"
-        "Then remove each lost node:\n  raftbook cluster remove-node ID"
+        f"Then remove each lost node:\n  raftbook cluster remove-node ID{new_id_advice(loaded, cluster_id)}"
     )
     found = {"node": node_id, "last_index": last_index, "cluster_id": cluster_id, "next": again}
     print_result(found, output, lambda _: told)

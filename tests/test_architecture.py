@@ -27,6 +27,7 @@ LISTENING = "raftbook.listening"
 REPLICATION = "raftbook.replication"
 MEMBER = "raftbook.member"
 NODE = "raftbook.node"
+OFFLINE = "raftbook.offline"
 SECURITY = "raftbook.security"
 SIGNING = "raftbook.security.signing"
 BINANCE = "raftbook.binance"
@@ -62,7 +63,9 @@ MAY_IMPORT = {
     MEMBER: (REPLICATION, *CORE),
     NODE: (MEMBER, REPLICATION, LISTENING, FEED, HISTORY, SECURITY, *CORE),
     # The one place where a whole node is put together, its gateway included.
-    "raftbook.node.runner": (NODE, MEMBER, REPLICATION, LISTENING, "raftbook.gateway", SECURITY, *CORE),
+    "raftbook.node.runner": (NODE, MEMBER, REPLICATION, LISTENING, "raftbook.gateway", OFFLINE, SECURITY, *CORE),
+    "raftbook.node.repair": (NODE, MEMBER, REPLICATION, OFFLINE, SECURITY, *CORE),
+    "raftbook.node.restore": (NODE, MEMBER, REPLICATION, OFFLINE, *CORE),
     **dict.fromkeys(
         HTTP_SERVER,
         (*HTTP_SERVER, *HTTP_SERVER_PARTS, LISTENING, "raftbook.node.service", "raftbook.gateway", BINANCE),
@@ -81,10 +84,10 @@ MAY_IMPORT = {
         *("raftbook.gateway", NODE, LISTENING, SIGNING, "raftbook.security.tls"),
         *(FEED, CLIENT, *CORE),
     ),
-    "raftbook.offline": (REPLICATION, *CORE),
+    OFFLINE: (REPLICATION, *CORE),
     "raftbook.simulation": (HISTORY, MEMBER, REPLICATION, CLIENT, *CORE),
     STOCK_NODE: (),
-    "raftbook_bench": ("cli", NODE, HISTORY, "raftbook.simulation", "raftbook.offline", CLIENT, *CORE),
+    "raftbook_bench": ("cli", NODE, HISTORY, "raftbook.simulation", OFFLINE, CLIENT, *CORE),
     "cli.bench": ("cli", "raftbook_bench"),
     "cli": (
         LISTENING,
@@ -95,7 +98,7 @@ MAY_IMPORT = {
         "raftbook.gateway",
         "raftbook.simulation",
         "raftbook.sharding",
-        "raftbook.offline",
+        OFFLINE,
         ORDER_FILES,
         CLIENT,
         *CORE,

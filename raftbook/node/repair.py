@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
-from itertools import compress
 from pathlib import Path
 from random import SystemRandom
 from typing import NamedTuple
@@ -23,9 +22,10 @@ from raftbook.errors import (
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node.config import Address, Config
 from raftbook.node.known_nodes import KeptNodes, founders_of, known_nodes
+from raftbook.offline.node_folder import refuse_backup
 from raftbook.replication.binding import new_cluster_id, why_apart
 from raftbook.replication.disk import FileDisk
-from raftbook.replication.inquiry import inquire
+from raftbook.replication.inquiry import Greeting, inquire
 from raftbook.replication.log_segments import Identity
 from raftbook.replication.membership import is_majority
 from raftbook.replication.messages import Binding, ClusterNotice
@@ -45,6 +45,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
         StorageError: the folder cannot be moved.
     """
     folder = config.node_folder(node_id, data_dir)
+    refuse_backup(folder)
     founder_count = 0 if config.node(node_id).joins else len(config.founders)
     if founder_count == 1:
         raise ConfigError(
@@ -99,6 +100,7 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
         MajorityNeededError: the cluster can go on without it.
     """
     folder = config.node_folder(node_id, data_dir)
+    refuse_backup(folder)
     if not folder.is_dir():
         raise DataFolderError(f"there is no folder {folder}; give the folder that holds {node_id} with --data-dir")
     disk = FileDisk(folder)
@@ -116,7 +118,9 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
             cluster_id = new_cluster_id(SystemRandom())
             storage.begin_anew(cluster_id, (node_id,))
     except (DamagedLogError, SnapshotError, StateDivergedError) as error:
-        raise type(error)(f"{error}. If most of its peers are lost, recover another node, or a backup") from error
+        raise type(error)(
+            f"{error}. If most of its peers are lost, recover another node, or restore a backup"
+        ) from error
     finally:
         disk.close()
     return Recovered(last_index, cluster_id)
@@ -144,24 +148,35 @@ def running_members(
 
     They are asked at their addresses in `table` and in the configuration. Raises CertificateError without TLS files.
     """
+    peers = known_nodes(config, node_id, table, binding).peers
+    greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
+
+    def is_member(peer: str, greeting: Greeting) -> bool:
+        if greeting.hello is None:
+            return True
+        is_apart = why_apart(node_id, ClusterNotice(binding), peer, greeting.notice) is not None
+        return greeting.hello.node_id == peer and not is_apart
+
+    return dict(place for place, greeting in greetings.items() if has_log(greeting) and is_member(place[0], greeting))
+
+
+def has_log(greeting: Greeting) -> bool:
+    """A node that refuses to tell may have one. A node may know its id from its configuration alone."""
+    if greeting.hello is None:
+        return True
+    return not greeting.hello.fresh and (greeting.notice.binding is None or greeting.notice.commit_index > 0)
+
+
+def ask_nodes(
+    config: Config, node_id: str, places: Iterable[tuple[str, Address]]
+) -> dict[tuple[str, Address], Greeting]:
+    """Asks each node at its address, in the name of `node_id`. Leaves out those that do not answer."""
     files = config.security.tls_files(node_id)
     tls = None
     if files is not None:
-        tls = NodeTls.load(files, node_id, hosts=[], require_client_certificates=False, now=datetime.now(UTC))
-    asker = Identity(config.cluster.name, node_id)
-    peers = known_nodes(config, node_id, table, binding).peers
-    places = [(peer, address) for peer, addresses in peers.items() for address in addresses]
-
-    def is_member(place: tuple[str, Address]) -> bool:
-        greeting = inquire(asker, *place, None if tls is None else tls.dialling_peers)
-        if greeting is None or greeting.hello is None:
-            return greeting is not None  # A node that refuses to tell may be one.
-        if greeting.hello.fresh or greeting.hello.node_id != place[0]:
-            return False
-        notice = greeting.notice
-        if notice.binding is not None and not notice.commit_index:
-            return False  # It knows the id from its configuration alone.
-        return why_apart(node_id, ClusterNotice(binding), place[0], notice) is None
-
-    with ThreadPoolExecutor(max(1, len(places))) as pool:
-        return dict(compress(places, pool.map(is_member, places)))
+        own = NodeTls.load(files, node_id, hosts=[], require_client_certificates=False, now=datetime.now(UTC))
+        tls = own.dialling_peers
+    asker, asked = Identity(config.cluster.name, node_id), list(dict.fromkeys(places))
+    with ThreadPoolExecutor(max(1, len(asked))) as pool:
+        greetings = pool.map(lambda place: inquire(asker, place[0], place[1], tls), asked)
+        return {place: greeting for place, greeting in zip(asked, greetings, strict=True) if greeting is not None}

@@ -27,6 +27,7 @@ from raftbook.node.http_server import DRAIN_S, LISTEN_BACKLOG, HttpServer
 from raftbook.node.joining import authority_of
 from raftbook.node.logs import configure_logs, traceback_of
 from raftbook.node.service import NodeService
+from raftbook.offline.node_folder import refuse_backup
 from raftbook.replication.transport import TcpPeerTransport, TlsContexts
 from raftbook.security.tls import NodeTls
 
@@ -68,6 +69,7 @@ def run(
     require_assertions()
     configure_logs(node_id, os.environ)
     node = config.node(node_id)
+    refuse_backup(config.node_folder(node_id, data_dir))
     check_founding_admin(config, node_id)
     tls = _load_tls(config, node_id)
     raise_descriptor_limit()

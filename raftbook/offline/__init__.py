@@ -10,8 +10,8 @@
 It reads a copy of a folder, or the folder of a running node. It changes none of the node's data, and does not see
 what the node writes meanwhile (node_folder.py).
 
-**A log does not say what is committed.** Another leader may still replace the entries after the newest snapshot, so a
-replay of these shows only what this log holds. `known_committed_index` is the last index that is certainly committed.
+**The last entries of a log may not be committed.** Another leader may still replace those after
+`known_committed_index`, so a replay of these shows only what this log holds.
 """
 
 from __future__ import annotations

@@ -26,11 +26,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftbook.errors import DamagedLogError, DataFolderError, StateDivergedError, StorageError, StorageFullError
+from raftbook.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.offline.stored_node import StoredNode
 from raftbook.replication.disk import ReadableDisk, sync_bytes, sync_names
 
-MANIFEST_NAME: Final = "backup.json"
-UNFINISHED_NAME: Final = "backup.unfinished"
 HISTORY_NAME: Final = "history/history.sqlite"
 NODES_NAME: Final = "nodes.json"
 EVIDENCE_NAME: Final = "state-diverged.json"
@@ -58,7 +57,8 @@ class CheckedHistory(msgspec.Struct, frozen=True):
 class Checked(msgspec.Struct, frozen=True):
     """What a replay has found. `digest` is that of the chain at `log_index`. `snapshot_index` is 0 without a snapshot.
 
-    The log does not say whether its last entries are committed. `history` is None if the node has none.
+    The log does not say whether its last entries are committed. `history` is None if the node has none, and
+    `cluster_id` if it knows none.
     """
 
     cluster: str
@@ -67,6 +67,7 @@ class Checked(msgspec.Struct, frozen=True):
     digest: str
     snapshot_index: int
     history: CheckedHistory | None
+    cluster_id: str | None = None
 
 
 class Checksum(msgspec.Struct, frozen=True):
@@ -295,7 +296,8 @@ def _check(copy: Path, source: Path) -> Checked:
                 )
             checked = CheckedHistory(history.complete_from, history.last_index, history.last_index < snapshot_index)
         digest = replay.finish().chain_digest.hex()
-        return Checked(node.identity.cluster, node.identity.node_id, state.index, digest, snapshot_index, checked)
+        cluster_id = state.cluster_id if node.binding is None else node.binding.cluster_id
+        return Checked(*node.identity, state.index, digest, snapshot_index, checked, cluster_id)
 
 
 @contextmanager

@@ -11,6 +11,27 @@ from typing import Final, NamedTuple
 from raftbook.errors import DataFolderError, StorageError
 from raftbook.replication.log_segments import is_segment_name
 
+MANIFEST_NAME: Final = "backup.json"
+UNFINISHED_NAME: Final = "backup.unfinished"
+RESTORING_NAME: Final = "restore.unfinished"
+
+
+def refuse_backup(folder: Path) -> None:
+    """Raises DataFolderError if no node may use `folder`: it is a backup, is within one, or is half restored.
+
+    Call it before the folder is locked, since that adds a file.
+    """
+    for place in (folder, folder.parent):
+        if any(os.path.lexists(place / name) for name in (MANIFEST_NAME, UNFINISHED_NAME)):
+            raise DataFolderError(
+                f"{place} is a backup, and a node that ran from it would have forgotten what it confirmed since then; "
+                f"make a node's folder from it with `raftbook restore {place}`"
+            )
+    if os.path.lexists(folder / RESTORING_NAME):
+        raise DataFolderError(
+            f"the restore into {folder} was not finished; remove it, and run `raftbook restore` again"
+        )
+
 
 def find_node_folder(data_dir: Path) -> Path:
     """`data_dir` itself if it holds a log, otherwise the only folder in it that does.

@@ -26,6 +26,8 @@ def entry_to_json(entry: LogEntry) -> Json:
         json["timestamp"] = decoded.timestamp
     if decoded.voters:
         json["voters"] = [*decoded.voters]
+    if entry.cluster_id is not None:
+        json["cluster_id"] = entry.cluster_id
     json["size_bytes"] = len(entry.raw)
     json["commands"] = [
         {"origin": run.origin, "origin_sequence": sequence, "command": command_to_json(command)}
@@ -80,6 +82,7 @@ def node_to_json(node: StoredNode) -> Json:
     return {
         "folder": str(node.folder),
         "cluster": cluster,
+        "cluster_id": None if node.binding is None else node.binding.cluster_id,
         "node": node_id,
         "term": node.term,
         "voted_for": node.voted_for,

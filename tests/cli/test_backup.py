@@ -1,9 +1,12 @@
-"""`raftbook backup`: what it prints, and that `raftbook log` reads the copy."""
+"""`raftbook backup` and `raftbook restore`: what they print, and that `raftbook log` reads their folders."""
 
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
+from raftbook.node.config_file import dumps, load_config
+from raftbook.replication.binding import encode_cluster_id
 from tests.offline.written_node import ACME, WrittenNode, write_history
 
 
@@ -45,3 +48,35 @@ def test_it_says_what_the_history_lacks(node, backup, index, words):
     assert made.exit_code == 0
     assert words in made.stdout
     assert "history is incomplete" in made.stderr
+
+
+def test_a_restore_needs_one_purpose(raftbook):
+    for flags in ((), ("--practice", "--same-cluster")):
+        refused = raftbook("restore", "copy", *flags)
+        assert (refused.exit_code, "give either --same-cluster" in refused.stderr) == (2, True)
+    assert "needs --config and --id" in raftbook("restore", "copy", "--same-cluster").stderr
+
+
+def test_practice_writes_a_configuration_with_other_ports_and_overwrites_none(node, backup, raftbook, tmp_path):
+    folder = tmp_path / "practice"
+    restore = ("restore", backup("json").json["folder"], "--practice", "--config", "local-3", "--data-dir", str(folder))
+    made = raftbook(*restore, "-o", "json")
+    assert (made.exit_code, made.json["digest"]) == (0, node.digests[11])
+    config = load_config(folder / "n1.toml", {})
+    assert (config.cluster.id, config.node_folder("n1")) == (made.json["cluster_id"], folder / "n1")
+    assert [config.url(own.id) for own in config.nodes] == [made.json["url"]] != [load_config("local-3", {}).url("n1")]
+    assert made.json["cluster_id"] in raftbook("log", "status", "--data-dir", str(folder), "-o", "table").stdout
+    assert "exists already" in raftbook(*restore).stderr
+
+
+def test_a_configuration_with_the_old_id_is_accepted_and_told_the_new_one(node, backup, raftbook, tmp_path):
+    node.append(encode_cluster_id(old_id := "0" * 32))
+    made, single = backup("json").json, load_config("single", {})
+    assert made["cluster_id"] == old_id
+    cluster = replace(single.cluster, name="local-3", id=old_id, data_dir=str(tmp_path / "new"))
+    (config := tmp_path / "cluster.toml").write_text(
+        dumps(replace(single, cluster=cluster, nodes=(replace(single.nodes[0], peer_address="127.0.0.1:1"),)))
+    )
+    where = ("--config", str(config), "--id", "n1", "-o", "table")
+    for command in (("restore", made["folder"], "--same-cluster"), ("node", "recover", "--accept-loss")):
+        assert "Write this in [cluster]" in raftbook(*command, *where).stdout

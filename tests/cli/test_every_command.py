@@ -79,6 +79,7 @@ ELSEWHERE = {
     "bench": "tests/cli/test_bench.py, with nodes of its own",
     "account revoke": "tests/cli/test_account.py, which knows the id of a key",
     "backup": "tests/cli/test_backup.py, with a folder to copy",
+    "restore": "as well",
     "node start": "it prints nothing: its log, on standard error, is JSON in any case",
     "gateway start": "as well",
     "cluster remove-node": "tests/system/test_joining.py, with another voter",

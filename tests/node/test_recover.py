@@ -69,7 +69,7 @@ def test_a_damaged_log_is_refused(node, tmp_path):
     raw = bytearray(segment.read_bytes())
     raw[len(raw) // 2] ^= 0x01
     segment.write_bytes(raw)
-    with pytest.raises(DamagedLogError, match="recover another node, or a backup"):
+    with pytest.raises(DamagedLogError, match="recover another node, or restore a backup"):
         vote_alone(THREE, "n1", tmp_path, accept_loss=True)
     assert segment.read_bytes() == raw
 

@@ -1,0 +1,183 @@
+"""`raftbook restore` and `raftbook node recover`, with real nodes: what they bring back, and whom they keep out."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raftbook import RaftbookClient
+from raftbook.errors import ProblemError
+from raftbook.node.config import LimitsConfig, SecurityConfig
+from raftbook.node.config_file import dumps
+from raftbook.offline import StoredNode
+from raftbook.offline.backup import verify_backup
+from tests.support.certificates import make_certificates
+from tests.system.raftbook_command import raftbook
+from tests.system.system_cluster import DEADLINE_S, SMALL_RESERVE_BYTES
+
+if TYPE_CHECKING:
+    from tests.system.system_cluster import SystemCluster
+
+SHORT_LOG = LimitsConfig(snapshot_entries=6, log_retain_entries=2, storage_reserve_bytes=SMALL_RESERVE_BYTES)
+KEPT_OUT = "was recovered or restored as cluster"
+
+
+def order(name: str, side: str = "buy", price: str = "1.00") -> dict[str, object]:
+    fields = {"symbol": "ACME", "account": side, "client_order_id": name, "side": side, "price": price}
+    return {"op": "new", "quantity": "1", **fields}
+
+
+async def run(cluster: SystemCluster, *arguments: str, node_id: str | None = None):
+    """Runs the command, with the configuration of that node."""
+    where = () if node_id is None else ("--config", str(cluster.config_path(node_id)), "--id", node_id)
+    return await asyncio.to_thread(raftbook, *arguments, *where, "-o", "json", folder=cluster.folder)
+
+
+async def done(cluster: SystemCluster, *arguments: str, node_id: str | None = None):
+    result = await run(cluster, *arguments, node_id=node_id)
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)
+
+
+async def backed_up(cluster: SystemCluster) -> tuple[str, dict]:
+    """Starts the cluster, makes 6 trades, leaves the order `kept` in the book, and backs up n3."""
+    await cluster.start_and_elect()
+    async with RaftbookClient(cluster.url("n3")) as client:
+        for number in range(6):
+            await client.submit(order(f"s{number}", "sell"))
+            await client.submit(order(f"b{number}"))
+        await client.submit(order("kept"))
+        assert len(await client.fills(account="buy", at_least=client.log_index)) == 6
+    folder = str(cluster.folder / "backup")
+    return folder, await done(cluster, "backup", folder, node_id="n3")
+
+
+async def open_orders(url: str, **options) -> list[str]:
+    async with RaftbookClient(url, **options) as client:
+        return [found["client_order_id"] for found in await client.orders(account="buy", consistency="linearizable")]
+
+
+async def wait_for_log(cluster: SystemCluster, node_id: str, words: str) -> None:
+    async with asyncio.timeout(DEADLINE_S):
+        while words not in cluster.log_path(node_id).read_text():  # noqa: ASYNC110 (no event tells it)
+            await asyncio.sleep(0.05)
+
+
+async def test_a_lost_cluster_comes_back_from_one_backup_and_keeps_an_old_machine_out(make_cluster):
+    cluster = make_cluster(limits=SHORT_LOG)
+    backup, made = await backed_up(cluster)
+    assert made["snapshot_index"] > 0
+    restore = ("restore", backup, "--same-cluster")
+    async with RaftbookClient(cluster.url("n1")) as old_client:
+        await old_client.submit(order("lost"))
+        await cluster.wait_for_rest()
+        cluster.kill("n1", "n2")
+        cluster.wipe("n1")
+        cluster.wipe("n2")
+        refused = await run(cluster, *restore, node_id="n1")
+        assert (refused.returncode, cluster.data_folder("n1").exists()) == (1, False)
+        assert f"n3 at {cluster.config.node('n3').peer_address}" in refused.stderr
+        cluster.kill("n3")
+
+        first = await done(cluster, *restore, node_id="n1")
+        cluster.start("n1")
+        await cluster.wait_for_role("n1", "follower", "candidate")
+        second = await done(cluster, *restore, node_id="n2")
+        assert first["cluster_id"] == second["cluster_id"] != made["cluster_id"]
+        assert (second["voters"], second["is_learner"]) == (["n1", "n2", "n3"], False)
+        cluster.start("n2")
+        await cluster.wait_for_leader(deadline_s=DEADLINE_S)
+        with pytest.raises(ProblemError, match=f"recovered or restored from .*{made['cluster_id']}"):
+            await old_client.submit(order("unnoticed"))
+
+    cluster.start("n3")
+    await wait_for_log(cluster, "n3", KEPT_OUT)
+    assert await open_orders(cluster.url("n1")) == ["kept"]
+    cluster.kill("n3")
+    cluster.wipe("n3")
+    assert (await done(cluster, *restore, node_id="n3"))["is_learner"] is True
+    with StoredNode.open(cluster.data_folder("n3")) as stored:
+        assert not stored.is_voter
+    cluster.start("n3")
+    await cluster.wait_for_role("n3", "follower")
+    await done(cluster, "verify", "--url", cluster.url("n1"))
+    async with RaftbookClient(cluster.url("n2")) as client:
+        assert len(await client.fills(account="buy")) == 6
+    verify_backup(cluster.folder / "backup")
+
+
+async def test_a_cluster_is_restored_at_new_addresses(make_cluster):
+    old = make_cluster()
+    backup, _ = await backed_up(old)
+    new = make_cluster()
+    old.close()
+    new.folder.mkdir()
+    for node_id in new.node_ids:
+        new.config_path(node_id).write_text(dumps(new.config))
+        await done(new, "restore", backup, "--same-cluster", node_id=node_id)
+    await new.start_and_elect()
+    async with RaftbookClient(new.url("n1")) as client, asyncio.timeout(DEADLINE_S):
+        while {f"http://{node['api_address']}" for node in (await client.cluster())["nodes"]} != {*new.urls.values()}:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+    assert await open_orders(new.url("n2")) == ["kept"]
+    await done(new, "verify", "--url", new.url("n1"))
+
+
+async def test_a_copy_for_practice_runs_beside_the_live_cluster(make_cluster):
+    cluster = make_cluster(limits=SHORT_LOG)
+    backup, made = await backed_up(cluster)
+    restored = await done(cluster, "restore", backup, "--practice")
+    assert restored["cluster_id"] != made["cluster_id"]
+    url = restored["url"]
+    cluster.node_environments["practice"] = {"RAFTBOOK_LIMITS_STORAGE_RESERVE_BYTES": str(SMALL_RESERVE_BYTES)}
+    cluster.log_path("practice").touch()
+    cluster.run("practice", *restored["next"].split()[1:])
+    await wait_for_log(cluster, "practice", "node started")
+    async with RaftbookClient(url) as client:
+        assert (await client.submit(order("played")))["status"] == "accepted"
+        assert client.urls == (url,)
+        assert len(await client.fills(account="buy")) == 6
+    assert [node["id"] for node in (await done(cluster, "cluster", "status", "--url", url))["nodes"]] == ["n3"]
+    await done(cluster, "verify", "--url", url)
+    assert await open_orders(url) == ["kept", "played"]
+    assert await open_orders(cluster.url("n3")) == ["kept"]
+    await done(cluster, "verify", "--url", cluster.url("n1"))
+    assert not any(KEPT_OUT in cluster.log_path(node_id).read_text() for node_id in (*cluster.node_ids, "practice"))
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+async def test_recovery_is_refused_beside_a_majority_and_then_keeps_the_old_nodes_out(make_cluster, tmp_path, has_tls):
+    security, access = None, {}
+    if has_tls:
+        make_certificates(certs := tmp_path / "certs", ["n1", "n2", "n3"])
+        access = {"ca_file": str(certs / "ca.pem")}
+        security = SecurityConfig(**access, certificate_file=f"{certs}/{{id}}.pem", key_file=f"{certs}/{{id}}.key")
+    cluster = make_cluster(security=security)
+    await cluster.start_and_elect()
+    recover = ("node", "recover", "--accept-loss")
+    async with RaftbookClient(cluster.url("n1"), **access) as client, client.feed("book", "ACME") as feed:
+        await client.submit(order("kept"))
+        await anext(feed)
+        await cluster.wait_for_rest()
+        cluster.kill("n1")
+        refused = await run(cluster, *recover, node_id="n1")
+        assert refused.returncode == 1
+        assert "has not lost its majority" in refused.stderr
+
+        cluster.kill("n2", "n3")
+        await done(cluster, *recover, node_id="n1")
+        cluster.start("n1")
+        await cluster.wait_for_role("n1", "leader")
+        for attempt in (client.submit(order("unnoticed")), anext(feed)):
+            with pytest.raises(ProblemError, match="recovered or restored") as caught:
+                await attempt
+            assert (caught.value.status, caught.value.code) == (421, "wrong_cluster")
+
+        cluster.start("n2", "n3")
+        await wait_for_log(cluster, "n1", KEPT_OUT)
+        await cluster.wait_for_leader_among("n2", "n3")
+        assert (await client.submit(order("at-the-old-cluster")))["status"] == "accepted"
+    assert await open_orders(cluster.url("n1"), **access) == ["kept"]
