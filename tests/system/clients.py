@@ -93,6 +93,10 @@ class Clients:
         self._connections.append(client)
         return client
 
+    def connect_anew(self) -> None:
+        """After a recovery: a client stays with the cluster whose id it has seen first."""
+        self._own = self._connect()
+
     async def __aenter__(self) -> Self:
         return self
 

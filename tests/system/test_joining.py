@@ -100,6 +100,7 @@ async def test_a_cluster_that_has_grown_survives_the_loss_of_a_majority(make_clu
         assert json.loads(done.stdout)["last_index"] == last_index, done.stderr
         cluster.start("n2")
         await cluster.wait_for_role("n2", "leader")
+        clients.connect_anew()
         for lost in ("n1", "n3"):
             await cluster.removed(lost)
             await operate(cluster, "remove-node", lost)
