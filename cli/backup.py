@@ -12,7 +12,7 @@ import typer
 
 from cli import completion, options
 from cli.errors import WrongUsageError, tell
-from cli.node import ConfigFile, DataDir, NodeId, new_id_advice, start_command
+from cli.node import ConfigFile, DataDir, NodeId, start_command
 from cli.output import error_console, print_result
 from cli.tables import facts, utc_time
 from raftbook.errors import DataFolderError, StorageError
@@ -145,8 +145,6 @@ def restore(
         f"The cluster has the new id {restored.cluster_id}.\n{_advice(restored, node_id)}\n"
         f"Start the node, which answers at {found['url']}:\n  {found['next']}"
     )
-    if same_cluster:
-        told += new_id_advice(loaded, restored.cluster_id)
     print_result(found, output, lambda _: told)
 
 

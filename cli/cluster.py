@@ -24,6 +24,9 @@ WRONG_CLOCK_S: Final = 1.0
 VOTE_WAIT_S: Final = 5.0
 LOOK_AGAIN_S: Final = 0.2
 HISTORY_WAIT_S: Final = 1.0
+HAVE_MOVED: Final = (
+    "if the nodes have new addresses, write all of them into the configuration of every node, and start the nodes again"
+)
 
 cluster_app = typer.Typer(help="Show the cluster, and change its nodes and its feature level.", no_args_is_help=True)
 
@@ -78,12 +81,13 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
             for shard in cluster["shards"]
             for sentence in (advice(shard["cluster"], {}) if shard["cluster"] else [shard["problem"]])
         ]
+    kept_out = cluster.get("kept_out", {})
+    sentences = list(kept_out.values())
     if not cluster["quorum"]:
-        return [no_quorum(cluster, reasons)]
-    sentences = []
+        return [*sentences, no_quorum(cluster, reasons), HAVE_MOVED]
     if cluster["leader"] is None:
-        sentences.append("there is no leader; an election is under way, so try again in a second")
-    missing = [node for node in cluster["nodes"] if not node["reachable"]]
+        sentences.append(_why_no_leader(cluster))
+    missing = [node for node in cluster["nodes"] if not node["reachable"] and node["id"] not in kept_out]
     if missing:
         absent = ", ".join(" ".join(filter(None, (node["id"], reasons.get(node["id"])))) for node in missing)
         voters = [node["reachable"] for node in cluster["nodes"] if node.get("is_voter", True)]
@@ -92,8 +96,8 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
         else:
             commands = " and ".join(f"`raftbook cluster remove-node {node['id']}`" for node in missing)
             helps = (
-                "the cluster goes on without their votes. If you have run `raftbook node recover`, do not start them "
-                f"again, but run {commands}"
+                "the cluster goes on without their votes. If you have run `raftbook node recover`, start them with "
+                f"empty folders, or run {commands}"
             )
         sentences.append(f"unreachable: {absent}; {helps}")
     full = [node["id"] for node in cluster["nodes"] if node.get("storage_full")]
@@ -115,6 +119,19 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
             "an older release, raise it with `raftbook cluster upgrade`"
         )
     return sentences
+
+
+def _why_no_leader(cluster: Json) -> str:
+    voters = [node for node in cluster["nodes"] if node.get("is_voter", True)]
+    learners = [node["id"] for node in voters if node["role"] == "learner"]
+    if 2 * len(learners) < len(voters):
+        return "there is no leader; an election is under way, so try again in a second"
+    if not any(node["commit_index"] for node in cluster["nodes"]):
+        return "there is no leader; a new cluster is founded within seconds, unless [cluster] id is set"
+    return (
+        f"there is no leader, since the folders of {' and '.join(learners)} are empty or old, and the other nodes are "
+        "no majority. Stop the node with the highest commit index, and run `raftbook node recover` there"
+    )
 
 
 @cluster_app.command()

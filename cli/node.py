@@ -160,13 +160,6 @@ def start_command(config: str | Path, node_id: str, data_dir: Path | None = None
     return f"raftbook node start --config {shlex.quote(str(config))} --id {node_id}{folder}"
 
 
-def new_id_advice(config: Config, cluster_id: str | None) -> str:
-    """A further line for messages, if the configuration names an earlier id of the cluster."""
-    if config.cluster.id in (None, cluster_id):
-        return ""
-    return f'\nNodes with empty folders need the new id. Write this in [cluster] on every node:\n  id = "{cluster_id}"'
-
-
 def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
     """Tells how far the node is. These messages replace its log."""
     from raftbook.node.logs import LEVEL_VARIABLE
@@ -217,7 +210,7 @@ def recover(
     told = (
         f"{node_id} has the only vote, and the log up to entry {last_index}. The cluster has the new id "
         f"{cluster_id}. Start the node:\n  {again}\n"
-        f"Then remove each lost node:\n  raftbook cluster remove-node ID{new_id_advice(loaded, cluster_id)}"
+        f"Then remove each lost node:\n  raftbook cluster remove-node ID"
     )
     found = {"node": node_id, "last_index": last_index, "cluster_id": cluster_id, "next": again}
     print_result(found, output, lambda _: told)

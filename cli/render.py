@@ -312,7 +312,8 @@ def history_text(history: NodeHistory) -> str:
 def cluster_table(cluster: Json) -> FittingTable:
     leader = cluster["leader"]
     state = f"leader {leader}" if cluster["quorum"] and leader else "no leader" if cluster["quorum"] else "NO QUORUM"
-    return FittingTable(f"{cluster['name']}: {state}", NODES, cluster["nodes"])
+    cluster_id = f", cluster id {cluster['id']}" if cluster.get("id") else ""
+    return FittingTable(f"{cluster['name']}: {state}{cluster_id}", NODES, cluster["nodes"])
 
 
 def clusters_view(cluster: Json) -> Group:

@@ -23,8 +23,8 @@ app = typer.Typer()
 def verify(*, access: Access, output: options.Output = None) -> None:
     """Checks that all nodes have the same state and the same history, up to one log index.
 
-    The exit code is 1 if a node differs or belongs to another cluster, if a history is catching up or lacks what
-    another one has, or if fewer than two nodes of a cluster could be compared.
+    The exit code is 1 if a node differs, runs twice or belongs to another cluster, if a history is catching up or lacks
+    what another one has, or if fewer than two nodes of a cluster could be compared.
     """
     verification = talk(access, lambda client: client.verify())
     document = {
@@ -50,7 +50,7 @@ def advice_after(verification: Verification) -> list[str]:
         return ["a gateway has no nodes to compare; run this at a node of each shard"]
     foreign = [node.node_id for node in verification.nodes if node.problem_code == "wrong_cluster"]
     missing = [node_id for node_id in verification.missing if node_id not in foreign]
-    sentences = []
+    sentences = list({sentence: None for node in verification.nodes for sentence in node.kept_out})
     if foreign:
         sentences.append(
             f"not compared: {', '.join(foreign)}; a node of another cluster answers at this address, so correct "

@@ -405,11 +405,13 @@ class Cluster(TypedDict):
     """
 
     name: str
+    id: NotRequired[str | None]
     leader: str | None
     quorum: bool
     feature_level: NotRequired[int]
     voters: NotRequired[list[str]]
     next_vote: NotRequired[str]
+    kept_out: NotRequired[dict[str, str]]
     nodes: list[ClusterNode]
 
 
@@ -425,6 +427,8 @@ class Node(TypedDict):
 
     node_id: str
     cluster: str
+    cluster_id: NotRequired[str | None]
+    kept_out: NotRequired[dict[str, str]]
     role: Literal["leader", "candidate", "follower", "learner", "observer"]
     leader: str | None
     term: int

@@ -39,6 +39,8 @@ class NodeDigests(NamedTuple):
     problem: str | None = None
     problem_code: str | None = None
     """Such as `unreachable`, or `wrong_cluster` if the node belongs to another cluster."""
+    kept_out: tuple[str, ...] = ()
+    """A sentence for each node that this one refuses, since it belongs to another cluster or runs twice."""
 
 
 class Verification(NamedTuple):
@@ -72,7 +74,7 @@ class Verification(NamedTuple):
     @property
     def agree(self) -> bool:
         """True if enough nodes were compared, none differs or is of another cluster, and no history is unfinished."""
-        is_foreign = any(node.problem_code == "wrong_cluster" for node in self.nodes)
+        is_foreign = any(node.problem_code == "wrong_cluster" or node.kept_out for node in self.nodes)
         return self.has_enough_nodes and not (self.odd or is_foreign or self.odd_histories or self.unfinished_histories)
 
 
@@ -85,6 +87,7 @@ class _Node(msgspec.Struct):
     applied_index: int
     digest_at: _Digest | None = None
     state_digest: _Digest | None = None
+    kept_out: dict[str, str] = {}
 
 
 def clients_of(client: RaftbookClient, nodes: Iterable[Mapping[str, Any]]) -> dict[str, RaftbookClient]:
@@ -166,4 +169,5 @@ async def _ask(node_id: str, client: RaftbookClient, index: int | None = None) -
         state.index if state is not None else None,
         state.digest if state is not None else None,
         f"no longer holds the digest at index {index}" if index is not None and chain is None else None,
+        kept_out=tuple(node.kept_out.values()),
     )

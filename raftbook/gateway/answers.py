@@ -28,6 +28,8 @@ class Node(Struct, kw_only=True, forbid_unknown_fields=True):
 
     node_id: str
     cluster: str
+    cluster_id: str | UnsetType | None = UNSET
+    kept_out: dict[str, str] | UnsetType = UNSET
     role: Literal["leader", "candidate", "follower", "learner", "observer"]
     leader: str | None
     term: Index
@@ -82,14 +84,19 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     `quorum` is true if that node can reach a majority. `leader` is the id of the leader, or None if it knows none.
     `feature_level` is that of the exchange. `next_vote` says what has to happen before the next node gets or loses its
     vote. Only the leader tells it. `voters` is the newest committed list of voters.
+
+    `id` is None below feature level 4, and until the node has learned it. `kept_out` has the nodes that this one has
+    just refused, since they belong to another cluster of this name or run twice: by id, a sentence that says so.
     """
 
     name: str
+    id: str | UnsetType | None = UNSET
     leader: str | None
     quorum: bool
     feature_level: Count | UnsetType = UNSET
     voters: list[str] | UnsetType = UNSET
     next_vote: str | UnsetType = UNSET
+    kept_out: dict[str, str] | UnsetType = UNSET
     nodes: list[Peer]
 
 

@@ -58,11 +58,13 @@ class ClusterHandlers(Handlers):
         ]
         document = {
             "name": self._service.config.cluster.name,
+            "id": self._service.cluster_id,
             "leader": self._service.status().leader,
             "quorum": self._service.reaches_majority,
             "feature_level": self._service.state.exchange.feature_level,
             "voters": self._service.voters,
             **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
+            "kept_out": dict(self._service.foreign_nodes),
             "nodes": nodes,
         }
         return Answer(document, log_index)
@@ -79,6 +81,7 @@ class ClusterHandlers(Handlers):
         log_index = await settle_read(self._service, query)
         state = self._service.state
         document = self._service.status()._asdict()
+        document |= {"cluster_id": self._service.cluster_id, "kept_out": dict(self._service.foreign_nodes)}
         if digest_at is not None:
             document["digest_at"] = {"index": digest_at, "digest": state.digest_at(digest_at)}
         if query["state_digest"] in TRUE:

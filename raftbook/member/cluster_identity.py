@@ -74,13 +74,15 @@ class ClusterIdentity:
         notice = self._notices.get(leader)
         if notice is None or notice.binding is None:
             return self.notice.binding is None
-        self.bind(notice.binding)
+        own = self.notice.binding
+        if own is not None and own.cluster_id not in (notice.binding.cluster_id, *notice.binding.earlier_ids):
+            return False  # This member knows of a recovery that its leader does not.
+        if notice.binding.cluster_id != self.cluster_id:
+            self.bind(notice.binding)
         return True
 
     def bind(self, binding: Binding) -> None:
-        """Does nothing if this member is bound already. Raises as the constructor does."""
-        if self._folder.binding is not None:
-            return
+        """Raises as the constructor does."""
         self._check_configuration(binding)
         self._folder.bind(binding)
         for peer, notice in self._notices.items():

@@ -396,7 +396,7 @@ class Member:
         elif type(message) is Release:
             self.releases[peer] = message
         elif type(message) is IntakeDelta:
-            for run in message.runs:
+            for run in message.runs if self._may_gossip else ():
                 self.intake.merge(RawRun(run.origin, run.first_sequence, run.raw_commands))
         elif type(message) is ClusterNotice:
             self.identity.told(peer, message)
@@ -432,7 +432,7 @@ class Member:
             self.identity.bind(Binding(cluster_id, self.state.index))
         if self.raft.leads:
             self._order_submissions()
-        elif len(self.intake):
+        elif len(self.intake) and self._may_gossip:
             self._send_submissions()
         return self.raft.is_behind
 
@@ -508,6 +508,11 @@ class Member:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
                 # has expired up to log time. So this entry settles it, and no second one is logged.
                 self.raft.propose(encode_entry(now, []))
+
+    @property
+    def _may_gossip(self) -> bool:
+        """With an empty log, it may be connected to two clusters. It must not carry commands from one to the other."""
+        return self._folder.journal.last_index > 0
 
     def _send_submissions(self) -> None:
         leader = self.raft.leader

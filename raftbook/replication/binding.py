@@ -1,11 +1,11 @@
 """The id of a cluster, and which nodes may talk to each other. Pure.
 
 Two clusters can have the same name, nodes and addresses. So a leader puts a random id into the log, as soon as the
-feature level allows it: the byte `ID_COMMAND`, then the id as text. A node is *bound* to an id for good:
+feature level allows it: the byte `ID_COMMAND`, then the id as text. A node is *bound* to an id:
 
 - when it applies that entry, or a snapshot that covers it. Until then, the entry may still be cut off;
 - when its log is empty, and a leader that is bound sends it the first entries;
-- by `raftbook node recover`, which makes a new id. This is the only way in which a binding changes.
+- by `raftbook node recover` or `restore`, which make a new id. Nothing else changes the binding of a node with a log.
 
 The binding is a record of the write-ahead log. So it is on the disk before the node confirms what follows it.
 """
@@ -72,6 +72,8 @@ def why_apart(own_id: str, own: ClusterNotice, peer: str, theirs: ClusterNotice 
             f"node {peer} runs a release without cluster ids, but {own_id} belongs to the cluster with the id "
             f"{own.binding.cluster_id}: install the release of the other nodes there"
         )
+    if _may_join(own, theirs) or _may_join(theirs, own):
+        return None
     sides = ((own_id, own, peer, theirs), (peer, theirs, own_id, own))
     for node, notice, other, others in sides:
         if notice.binding is not None and _is_left_behind(others, notice.binding):
@@ -87,6 +89,13 @@ def why_apart(own_id: str, own: ClusterNotice, peer: str, theirs: ClusterNotice 
                 f"{other_cluster}: they share nothing but the name; stop the one that runs by mistake"
             )
     return None
+
+
+def _may_join(empty: ClusterNotice, other: ClusterNotice) -> bool:
+    """A node with an empty log may go on with the cluster that continues the one of its configuration."""
+    if empty.binding is None or empty.commit_index or other.binding is None:
+        return False
+    return empty.binding.cluster_id in other.binding.earlier_ids
 
 
 def _is_left_behind(notice: ClusterNotice, binding: Binding) -> bool:

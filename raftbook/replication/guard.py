@@ -9,7 +9,7 @@ Raft itself believes too much if an operator has made a mistake. It takes two en
 same. That is wrong between two clusters, or two copies of one. So a follower has each new leader send the last
 committed entry with commands once more, and all after it, and compares the bytes. Such an entry holds a time in
 nanoseconds: if it is the same in two logs, so is all before it. This costs one round trip, and works with every
-release.
+release. Right after a snapshot, the log may hold no such entry. Then the digests show a difference a moment later.
 
 Rules that this file owns:
 - An entry that is held with the same index, term and bytes is not touched.
@@ -93,13 +93,11 @@ class Comparison:
         return Verified(verified_index, min(leader_commit_index, verified_index), (before_index, before_term), fresh)
 
     def review_snapshot(self, index: int, term: int) -> Conflict | bool:
-        """The leader's log begins after `index`, whose entry has `term`. True if this log holds all up to there."""
-        if self._contradicts(index, term):
-            return Conflict(index)
-        is_held = holds(self._log, index, term)
-        if is_held:
-            self.index = max(self.index, index)
-        return is_held
+        """The leader offers a snapshot at `index`, whose entry has `term`. True if this log was compared so far.
+
+        Otherwise it is needed, even if the log holds an entry of that term: the leader cannot show its own any more.
+        """
+        return Conflict(index) if self._contradicts(index, term) else index <= self.index
 
     def _contradicts(self, index: int, term: int) -> bool:
         log = self._log
@@ -113,11 +111,6 @@ def log_conflict(what: str) -> LogConflictError:
         "This node stops and keeps its log. Compare the folders with `raftbook log dump`; stop the nodes that have the "
         "wrong log, and rebuild them with `raftbook node rebuild`"
     )
-
-
-def holds(log: Journal, index: int, term: int) -> bool:
-    """The log holds all that a snapshot at `index` covers."""
-    return log.term_at(index) == term or index <= log.commit_index
 
 
 def log_is_current(log: Journal, last_index: int, last_term: int) -> bool:

@@ -221,8 +221,3 @@ class RaftCore:
 
     def raise_commit_index(self, index: int) -> None:
         self._core._SyncObj__raftCommitIndex = max(self.commit_index, index)
-
-    def installed(self, index: int) -> None:
-        """The state is that of a snapshot at `index`: at the start, or when one came from the leader."""
-        self._core._SyncObj__raftCommitIndex = index
-        self._core._SyncObj__raftLastApplied = index

@@ -20,7 +20,14 @@ from typing import Final
 from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
 from raftbook.replication.binding import decode_cluster_id, encode_cluster_id
 from raftbook.replication.elections import Ballot, HandOver, Standing, choose_successor
-from raftbook.replication.guard import Comparison, Conflict, Mismatch, Verified, holds, log_conflict, log_is_current
+from raftbook.replication.guard import (
+    Comparison,
+    Conflict,
+    Mismatch,
+    Verified,
+    log_conflict,
+    log_is_current,
+)
 from raftbook.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.replication.membership import Follower, Voters, decode_voters, encode_voters, is_majority
 from raftbook.replication.messages import (
@@ -112,14 +119,14 @@ class RaftNode:
         self._replicator.voters = self.voters
         self._sender = SnapshotSender(snapshots, transport.send)
         self._collector = SnapshotCollector(snapshots)
-        self._collected: SnapshotInfo | None = None
+        self._collected: tuple[SnapshotInfo, Comparison] | None = None
         """A snapshot that has come from the leader, until it is installed or has failed."""
         self.installation: Installation | None = None
         """A snapshot that has come from the leader and is to be prepared (see Installation)."""
         self._core = RaftCore(
             node_id=node_id, voters=self.voters, journal=journal, callbacks=self, clock=clock, settings=settings
         )
-        self._core.installed(applied_index)
+        self._core.applied_index = applied_index
         self._commit(max(applied_index, journal.commit_index))
         self._handlers: Mapping[type, Callable[..., None]] = {
             AppendEntries: self._on_append,
@@ -620,7 +627,7 @@ class RaftNode:
         is_held = comparison.review_snapshot(chunk.index, chunk.snapshot_term)
         if isinstance(is_held, Conflict):
             raise self._conflict(peer, is_held)
-        if not is_held and self.is_voter and self.voters == (self._node_id,):
+        if chunk.index > self._journal.last_index and self.is_voter and self.voters == (self._node_id,):
             # Nothing was ever committed without the only voter, so it can lack nothing of its own cluster's log.
             raise self._conflict(peer, Conflict(chunk.index))
         self._follow(peer, chunk.term)
@@ -630,7 +637,7 @@ class RaftNode:
             self._answer_append(peer, chunk.index, chunk.index + 1, success=True)
             return
         if self._collected is not None:
-            whole = self._collected
+            whole, _ = self._collected
             if (chunk.index, chunk.snapshot_term, chunk.digest) == (whole.index, whole.term, whole.digest):
                 self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, whole.size_bytes))
             # Another one has to wait, and its leader sends it again after a while.
@@ -647,32 +654,37 @@ class RaftNode:
             return
         self.lacks_room_bytes = 0
         self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, received_bytes))
-        self._collected = info
-        self._begin_installation()
+        if info is not None:
+            self._collected = (info, comparison)
+            self._begin_installation()
 
     def _begin_installation(self) -> None:
         """A snapshot is compared with the state, so that must have all that is known to be committed."""
-        info = self._collected
-        if info is None or self.installation is not None:
+        if self._collected is None or self.installation is not None:
             return
-        if holds(self._journal, info.index, info.term):
-            # Another leader has sent the entries meanwhile.
+        info, comparison = self._collected
+        if comparison is not self._comparisons.get(comparison.leader) or comparison.term != self._core.term:
+            # On another connection, this member may get entries after it. Otherwise it is sent again.
             self._collected = None
             self._snapshots.drop_incoming()
         elif self._core.applied_index == self._core.commit_index:
             self.installation = Installation(info, self._snapshots, self._replica)
 
     def install(self, installation: Installation) -> None:
-        """It has been prepared: its state is this member's, unless the log has come as far in the meantime."""
+        """It has been prepared: its state is this member's, unless that has come as far."""
         assert installation is self.installation
         self.installation = self._collected = None
         info = installation.info
         self._snapshots.accept(info.index, info.term)
-        if not holds(self._journal, info.index, info.term):
-            self._journal.reset(info.index, info.term, installation.state.voters)
+        if self._core.applied_index < info.index:
+            if self._journal.term_at(info.index) == info.term:
+                self._journal.compact(info.index)  # The entries after it may have been acknowledged.
+            else:
+                self._journal.reset(info.index, info.term, installation.state.voters)
             self._follow_list()
             self._replica.restore(info.index, installation.state)
-            self._core.installed(info.index)
+            self._core.applied_index = info.index
+            self._commit(info.index)
         comparison = self._comparisons.get(self._core.leader or "")
         if comparison is not None and comparison.term == self._core.term:
             # Whoever leads this term: what a snapshot covers is committed.

@@ -27,7 +27,7 @@ the case, so it lets in every node that has one.
 | size of a message | the connection is closed (ProtocolError) |
 | bytes that wait to be sent to a peer | `send` returns False, the connection is closed |
 | strangers: accepted, in the handshake or in that of TLS | the oldest is closed, of its source if that has too many |
-| connections of one peer | the newest stays |
+| connections of one peer | the newest stays, unless it is of a process that started earlier |
 | connected nodes that are no peers | another one is refused |
 """
 
@@ -265,7 +265,7 @@ class PeerConnection(asyncio.Protocol):
 
     def _greeted(self, hello: Hello, notice: ClusterNotice | None) -> None:
         reason = self._owner.refusal_reason(self, hello)
-        foreign = None if reason is not None else self._owner.why_foreign(hello.node_id, notice)
+        foreign = None if reason is not None else self._owner.why_foreign(hello, notice)
         if foreign is not None and notice is not None and self.dialled is None:
             # So the other end finds the same. After a Refusal, it would try older versions.
             self._greet(hello.protocol_version)
@@ -479,7 +479,7 @@ class TcpPeerTransport:
 
     @property
     def foreign(self) -> dict[str, str]:
-        """The nodes of other clusters of this name that were met lately, each with why it was kept out."""
+        """The nodes with a log that were kept out lately, and why: they belong to another cluster, or run twice."""
         since_s = self._loop.time() - _FOREIGN_KEPT_S
         return {node: reason for node, (reason, met_at_s) in self._foreign.items() if met_at_s >= since_s}
 
@@ -676,17 +676,27 @@ class TcpPeerTransport:
             )
         if self._tls and other not in connection.certified_names():
             return f"the certificate of node {other} does not contain its id: create one with the DNS name {other}"
+        connected = self._established.get(other)
+        if connected is not None and connected.hello is not None and 0 < hello.start < connected.hello.start:
+            # If each replaced the other again and again, both would confirm entries and vote.
+            reason = f"node {other} runs twice, and {own} talks only to the process that started last: stop one of them"
+            self._keep_out(other, reason)
+            return reason
         return None
 
-    def why_foreign(self, peer: str, notice: ClusterNotice | None) -> str | None:
+    def why_foreign(self, hello: Hello, notice: ClusterNotice | None) -> str | None:
         """Why a node that has passed `refusal_reason` belongs to another cluster; None if nothing says so."""
-        reason = why_apart(self._node_id, self.notice(), peer, notice)
-        self._foreign.pop(peer, None)
-        if reason is not None:
-            self._foreign[peer] = (reason, self._loop.time())
-            if len(self._foreign) > self._limits.max_unknown_nodes:
-                del self._foreign[next(iter(self._foreign))]
+        reason = why_apart(self._node_id, self.notice(), hello.node_id, notice)
+        has_log = not hello.fresh if notice is None else notice.commit_index > 0
+        if reason is not None and has_log:
+            self._keep_out(hello.node_id, reason)
         return reason
+
+    def _keep_out(self, peer: str, reason: str) -> None:
+        self._foreign.pop(peer, None)
+        self._foreign[peer] = (reason, self._loop.time())
+        if len(self._foreign) > self._limits.max_unknown_nodes:
+            del self._foreign[next(iter(self._foreign))]
 
     def connection_established(self, connection: PeerConnection, hello: Hello) -> None:
         peer = hello.node_id

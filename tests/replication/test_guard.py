@@ -94,7 +94,7 @@ def test_the_log_of_another_cluster_is_a_conflict(previous, sent, at):
 def test_a_snapshot_that_contradicts_what_is_committed_is_a_conflict():
     comparison = Comparison(log_of(entries("1a 1b 1c"), committed=2), "n2", 3)
     assert comparison.review_snapshot(2, 2) == Conflict(2)
-    assert [comparison.review_snapshot(*snapshot) for snapshot in ((3, 2), (3, 1), (4, 1))] == [False, True, False]
+    assert [comparison.review_snapshot(*snapshot) for snapshot in ((1, 1), (2, 1), (3, 1))] == [True, False, False]
 
 
 TERMS = st.lists(st.integers(1, 3), max_size=6)

@@ -283,6 +283,17 @@ async def test_nodes_of_two_clusters_do_not_connect_and_both_say_why(start_node)
     assert leftover.told == []
 
 
+async def test_of_two_processes_of_one_node_only_the_later_one_is_let_in(start_node) -> None:
+    n2 = await start_node("n2", {"n1": NOWHERE})
+    peers = {"n2": (HOST, n2.transport.listen_port)}
+    await start_node("n1", peers, start=7)
+    await until(lambda: n2.transport.connected)
+    await start_node("n1", peers, start=8)
+    await until(lambda: n2.transport.foreign)
+    assert "node n1 runs twice" in n2.transport.foreign["n1"]
+    assert (n2.count("connected"), n2.hellos["n1"].start) == (2, 8)
+
+
 async def test_a_node_with_a_cluster_id_keeps_out_a_release_without_ids(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE}, start=7, notice=ClusterNotice(Binding("a" * 32, 3), 10))
     stranger = await Stranger.connect(n2)

@@ -47,6 +47,40 @@ def test_new_log_is_empty_in_term_zero_and_no_voter():
     assert reopen(SimulatedDisk()) == RecoveredLog(0, None, False, 0, 0, [])
 
 
+def test_the_commit_index_goes_with_the_next_batch_and_causes_none_by_itself():
+    disk = SimulatedDisk()
+    log, _ = WriteAheadLog.open(disk, N1)
+    append(log, 1, 2)
+    flush(log)
+    log.commit_index = 1
+    assert log.take_batch() is None
+    append(log, 3)
+    flush(log)
+    log.commit_index = 3
+    assert reopen(disk).commit_index == 1
+    log.record_commit()
+    flush(log)
+    disk.lose_power(Random(1))
+    assert reopen(disk).commit_index == 3
+
+
+def test_commit_index_and_binding_outlive_their_segment_and_any_number_of_starts():
+    disk = SimulatedDisk()
+    log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=200)
+    append(log, 1)
+    log.commit_index = 1
+    log.bind(b"cluster")
+    for index in range(2, 10):
+        append(log, index)
+        flush(log)
+    log.compact(8)
+    assert "log-0000000000000001" not in log_names(disk)
+    for seed in range(3):
+        _, recovered = WriteAheadLog.open(disk, N1)
+        disk.lose_power(Random(seed))
+        assert (recovered.commit_index, recovered.binding) == (1, b"cluster")
+
+
 @pytest.mark.parametrize("disk", [SimulatedDisk, FileDisk])
 def test_everything_that_was_flushed_is_recovered(disk, tmp_path):
     disk = disk(tmp_path) if disk is FileDisk else disk()

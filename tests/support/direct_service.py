@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, ClassVar, NamedTuple
 
 from raftbook.errors import BusyError, NoQuorumError, NotHeldError, NotReadyError
 from raftbook.member.releases import check_level
@@ -56,6 +56,7 @@ def make_config(*api_addresses: str, **limits: int) -> Config:
 class DirectService:
     next_vote = ""
     cluster_id: str | None = None
+    foreign_nodes: ClassVar[dict[str, str]] = {}
     earlier_cluster_ids: tuple[str, ...] = ()
 
     def __init__(self, config: Config | None = None, node_id: str = "n1") -> None:

@@ -26,7 +26,7 @@ from websockets.exceptions import ConnectionClosed
 from raftbook.node.config import LimitsConfig, SecurityConfig
 from raftbook.node.config_file import dumps
 from raftbook.replication.frames import HANDSHAKE_EPOCH, HEADER_SIZE_BYTES, encode_frame
-from raftbook.replication.messages import PROTOCOL_VERSION, Hello, Refusal, decode_handshake, encode
+from raftbook.replication.messages import PROTOCOL_VERSION, ClusterNotice, Hello, Refusal, decode_handshake, encode
 from raftbook.security.certificate_files import CertificateFolder
 from raftbook.security.tls import client_context
 from tests.support.certificates import expire, make_certificates
@@ -119,7 +119,8 @@ async def heard(
 
 
 def hello(node_id: str, cluster: str = "system") -> bytes:
-    return encode_frame(HANDSHAKE_EPOCH, encode(Hello(PROTOCOL_VERSION, cluster, node_id, 1, True, 7)))
+    messages = (Hello(PROTOCOL_VERSION, cluster, node_id, 1, True, 7), ClusterNotice())
+    return b"".join(encode_frame(HANDSHAKE_EPOCH, encode(message)) for message in messages)
 
 
 def client_hello(folder: Path) -> bytes:

@@ -1,0 +1,79 @@
+"""Mistakes in operation, with real nodes. test_restore.py has those around `node recover` and backups."""
+
+from __future__ import annotations
+
+import shutil
+
+import httpx
+from msgspec.structs import replace
+
+from cli.local_cluster import free_ports
+from raftbook import RaftbookClient
+from tests.system.clients import wait_for
+from tests.system.test_restore import done, open_orders, order, run, wait_for_log
+
+
+async def submit(cluster, node_id, name):
+    async with RaftbookClient(cluster.url(node_id)) as client:
+        assert (await client.submit(order(name)))["status"] == "accepted"
+
+
+async def test_a_node_of_an_earlier_cluster_is_kept_out_and_status_and_verify_say_so(make_cluster):
+    cluster = make_cluster()
+    await cluster.start_and_elect()
+    await submit(cluster, "n3", "old")
+    await cluster.terminate()
+    for node_id in ("n1", "n2"):
+        shutil.rmtree(cluster.data_folder(node_id))
+    cluster.start("n1", "n2")
+    await cluster.wait_for_leader_among("n1", "n2")
+    await submit(cluster, "n1", "new")
+
+    cluster.start("n3")
+    for node_id in ("n1", "n3"):
+        await wait_for_log(cluster, node_id, "they share nothing but the name")
+    ours, theirs = [await done(cluster, "cluster", "status", "--url", cluster.url(one)) for one in ("n1", "n3")]
+    assert ours["id"] != theirs["id"]
+    assert theirs["id"] in ours["kept_out"]["n3"]
+    verified = await run(cluster, "verify", "--url", cluster.url("n1"))
+    assert (verified.returncode, theirs["id"] in verified.stderr) == (1, True)
+    assert await open_orders(cluster.url("n1")) == ["new"]
+
+
+async def test_the_first_node_of_a_grown_cluster_loses_its_disk_and_catches_up(make_cluster):
+    cluster = make_cluster(node_count=1)
+    await cluster.start_and_elect()
+    alone = str(cluster.config_path("n1"))
+    for _ in range(2):
+        await done(cluster, "cluster", "promote", await cluster.join(), "--url", cluster.url("n1"))
+    await cluster.wait_for_role("n3", "follower")
+    await submit(cluster, "n1", "kept")
+    cluster_id = (await done(cluster, "cluster", "status", "--url", cluster.url("n1")))["id"]
+    assert f'id = "{cluster_id}"' in (cluster.folder / "data" / "n2.toml").read_text()
+
+    await cluster.terminate("n1")
+    shutil.rmtree(cluster.data_folder("n1"))
+    cluster.node_environments["n1"] = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "600"}  # However slow this machine is.
+    cluster.run("n1", "node", "start", "--config", alone, "--id", "n1")
+    await cluster.wait_for_role("n1", "follower")
+    assert await open_orders(cluster.url("n1")) == ["kept"]
+
+
+async def test_all_machines_come_back_at_new_addresses(make_cluster):
+    cluster = make_cluster()
+    await cluster.start_and_elect()
+    await submit(cluster, "n1", "kept")
+    await cluster.terminate()
+    old_ports = {address.port for node in cluster.config.nodes for address in (node.peer, node.api)}
+    addresses = (f"127.0.0.1:{port}" for port in free_ports(6, besides=old_ports))
+    moved = [replace(node, peer_address=next(addresses), api_address=next(addresses)) for node in cluster.config.nodes]
+    cluster.config = replace(cluster.config, nodes=tuple(moved))
+
+    await cluster.start_and_elect()
+    assert await open_orders(cluster.url("n2")) == ["kept"]
+
+    def told_addresses():
+        nodes = httpx.get(f"{cluster.url('n2')}/v1/cluster", trust_env=False).json()["nodes"]
+        return {(node["peer_address"], node["api_address"]) for node in nodes}
+
+    await wait_for(lambda: told_addresses() == {(node.peer_address, node.api_address) for node in moved}, "the move")
