@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from rich.console import Group
 
     from raftbook.simulation.campaign import Summary
+    from raftbook.simulation.life import Life
     from raftbook.simulation.remedies import Finding
 
 app = typer.Typer()
@@ -26,7 +27,7 @@ app = typer.Typer()
 DEFAULT_SEEDS: Final = 20
 LINE_EVERY_LIVES: Final = 50
 MAX_NODES: Final = 9
-COUNTS: Final = ("faults", "crash_points", "halts", "disk_operations", "events")
+COUNTS: Final = ("faults", "crash_points", "halts", "beyond_help", "disk_operations", "events")
 """What a summary counts by name."""
 TABLE_BEGINS: Final = "<!-- remedies -->\n"
 TABLE_ENDS: Final = "<!-- end of remedies -->\n"
@@ -43,6 +44,7 @@ def simulate(
     steps: int | None = options.number("--steps", "How many steps a life has. Default: 150."),
     jobs: int | None = options.number("--jobs", "How many processes. Default: one per core."),
     story: bool = options.flag("--story", "Print everything that happens in one life, line by line."),
+    accidents: bool = options.flag("--accidents", "Let an operator make mistakes, such as starting old copies."),
     remedies: bool = options.flag("--remedies", "Switch each remedy off and find the seed that shows its fault."),
     without: str | None = options.text(
         "--without", "REMEDY", "Switch one remedy of --remedies off, to see what it prevents."
@@ -65,6 +67,8 @@ def simulate(
     if story and (seed is None or seeds not in (None, 1)):
         raise WrongUsageError("--story tells one life; name it with --seed")
     steps = steps if steps is not None else DEFAULT_STEPS
+    if accidents and remedies:
+        raise WrongUsageError("--remedies draws accidents for the remedies that need them; leave out --accidents")
     if write is not None and not remedies:
         raise WrongUsageError("--write goes with --remedies")
     if (remedies or without is not None) and is_compiled():
@@ -75,12 +79,12 @@ def simulate(
     with _switched_off(without):
         if story:
             assert seed is not None
-            raise typer.Exit(_tell_story(seed, steps, nodes))
+            raise typer.Exit(_tell_story(seed, steps, nodes, accidents))
         first = seed if seed is not None else 1
         default_count = 1 if seed is not None else DEFAULT_SEEDS
         count = seeds if seeds is not None else default_count
         # A remedy is switched off in this process only, so no others may run.
-        raise typer.Exit(_run(first, count, nodes, steps, jobs if without is None else 1, without, output))
+        raise typer.Exit(_run(first, count, nodes, steps, jobs if without is None else 1, accidents, without, output))
 
 
 def _become_plain_python(context: typer.Context) -> NoReturn:
@@ -104,8 +108,22 @@ def _switched_off(name: str | None) -> AbstractContextManager[None]:
     return remedies.without(remedy)
 
 
+def _life(accidents: bool) -> Life:
+    from raftbook.simulation.accidents import live_with_accidents
+    from raftbook.simulation.life import live
+
+    return live_with_accidents if accidents else live
+
+
 def _run(
-    first: int, count: int, nodes: int | None, steps: int, jobs: int, without: str | None, output: OutputFormat | None
+    first: int,
+    count: int,
+    nodes: int | None,
+    steps: int,
+    jobs: int,
+    accidents: bool,
+    without: str | None,
+    output: OutputFormat | None,
 ) -> int:
     from raftbook.simulation.campaign import Violation, run_campaign
 
@@ -118,6 +136,7 @@ def _run(
             advance()
             if isinstance(outcome, Violation):
                 size = "" if nodes is None else f" --nodes {nodes}"
+                size += " --accidents" if accidents else ""
                 remedy = "" if without is None else f' --without "{without}"'
                 again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{size}{remedy} --story`"
                 tell(f"seed {outcome.seed} broke a promise: {outcome.summary}; repeat it with {again}")
@@ -125,7 +144,9 @@ def _run(
                 tell(f"{done} of {count} lives")
 
         seeds = range(first, first + count)
-        summary = run_campaign(seeds, steps=steps, member_count=nodes, processes=min(jobs, count), on_life=on_life)
+        summary = run_campaign(
+            seeds, steps=steps, member_count=nodes, processes=min(jobs, count), life=_life(accidents), on_life=on_life
+        )
     print_result(_document(summary, first, steps), output, _view)
     return 1 if summary.violations else 0
 
@@ -164,6 +185,7 @@ def _view(document: Json) -> Group:
         "faults": "",
         "crash_points": "killed just before: ",
         "halts": "halted or refused: ",
+        "beyond_help": "lost where no node can notice it: ",
     }
     for field, prefix in prefixes.items():
         for name, times in document[field].items():
@@ -171,20 +193,19 @@ def _view(document: Json) -> Group:
         table.add_section()
     table.add_row("violations", f"{len(document['violations']):,}")
     first, lives = document["first_seed"], document["lives"]
-    note = (
-        f"Seeds {first} to {first + lives - 1}, {document['steps']} steps each. When all had healed, orders were "
-        f"executed again within {document['longest_recovery_s']:.1f} s, and all nodes stood at the same within "
-        f"{document['longest_convergence_s']:.1f} s."
-    )
+    note = f"Seeds {first} to {first + lives - 1}, {document['steps']} steps each."
+    if document["longest_convergence_s"]:  # After accidents, a cluster need not work.
+        note += (
+            f" When all had healed, orders were executed again within {document['longest_recovery_s']:.1f} s, and all "
+            f"nodes stood at the same within {document['longest_convergence_s']:.1f} s."
+        )
     return Group(table, note)
 
 
-def _tell_story(seed: int, steps: int, nodes: int | None) -> int:
-    from raftbook.simulation.life import live
-
+def _tell_story(seed: int, steps: int, nodes: int | None, accidents: bool) -> int:
     told: list[str] = []
     try:
-        outcome = live(seed, steps=steps, member_count=nodes, story=told)
+        outcome = _life(accidents)(seed, steps=steps, member_count=nodes, story=told)
     except AssertionError as error:
         code, end = 1, f"seed {seed} broke a promise: {type(error).__name__}: {error}"
     else:

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from raftbook.simulation.life import Figures, Outcome, live
+from raftbook.simulation.life import Figures, Life, Outcome, live
 
 SEEDS_AT_ONCE = 5
 """A process gets so many at a time. That keeps its overhead low, and still shows progress often."""
@@ -47,12 +47,12 @@ class Summary(Figures):
         self.convergences_s.append(outcome.convergence_s)
 
 
-def live_or_tell(seed: int, steps: int, member_count: int | None) -> Outcome | Violation:
-    """Like `live`, but returns a broken promise, or a bug of the simulator, instead of raising it."""
+def live_or_tell(seed: int, steps: int, member_count: int | None, life: Life = live) -> Outcome | Violation:
+    """Like `life`, but returns a broken promise, or a bug of the simulator, instead of raising it."""
     # The objects of a life refer to each other, so none can be freed before its end.
     gc.disable()
     try:
-        return live(seed, steps=steps, member_count=member_count)
+        return life(seed, steps=steps, member_count=member_count)
     except Exception as error:  # noqa: BLE001 (whatever it is, it is what a campaign looks for)
         first_line = str(error).partition("\n")[0]
         place = traceback.extract_tb(error.__traceback__)[-1]
@@ -69,11 +69,12 @@ def run_campaign(
     steps: int,
     member_count: int | None,
     processes: int,
+    life: Life = live,
     on_life: Callable[[Outcome | Violation], None] = lambda _outcome: None,
 ) -> Summary:
     """Live all `seeds`, on `processes` processes at once; `on_life` is called after each, in their order."""
     summary = Summary()
-    run = partial(live_or_tell, steps=steps, member_count=member_count)
+    run = partial(live_or_tell, steps=steps, member_count=member_count, life=life)
     # Spawned, since a fork would share the caller's threads and open files.
     context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(processes, mp_context=context) if processes > 1 else nullcontext() as pool:

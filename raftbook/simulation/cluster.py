@@ -55,6 +55,8 @@ class ClusterSettings(NamedTuple):
     cluster_id: str | None = None
     earlier_releases: int = 0
     """So many nodes begin with a release that does not know the newest feature level."""
+    earlier_level: int = 1
+    """The newest that this release knows."""
     clock_drift: float = 0.0
     """Monotonic clocks run too fast or too slow by up to this share."""
 
@@ -62,20 +64,28 @@ class ClusterSettings(NamedTuple):
 class SimulatedCluster:
     """Members n1, n2, …; all are started on entering the context, unless `start` is False."""
 
-    def __init__(self, *, seed: int, settings: ClusterSettings | None = None, start: bool = True) -> None:
+    def __init__(
+        self,
+        *,
+        seed: int,
+        settings: ClusterSettings | None = None,
+        start: bool = True,
+        checks: type[Invariants] = Invariants,
+    ) -> None:
         self.seed = seed
         self.settings = settings or ClusterSettings()
         self.scheduler = Scheduler()
         self.started_at = self.scheduler.now
         self.member_ids = tuple(f"n{number}" for number in range(1, self.settings.member_count + 1))
         """The founders."""
-        self.checks = Invariants(self)
+        self.checks = checks(self)
         self.random = random.Random(f"{seed}/cluster")  # noqa: S311 (repeatable numbers are wanted, not secret ones)
         network_random = random.Random(f"{seed}/network")  # noqa: S311
         self.network = SimulatedNetwork(self.scheduler, network_random, self.settings.delay_s)
         self.crash_points: Counter[str] = Counter()
         """By kind, how often a process was killed just before such a thing."""
         self.protocol_errors = 0
+        self.refused_handshakes = 0
         self.entered: SimulatedNode | None = None
         """Whose process runs now."""
         self.nodes = {node_id: SimulatedNode(self, node_id) for node_id in self.member_ids}
@@ -88,10 +98,15 @@ class SimulatedCluster:
 
     def add_node(self) -> SimulatedNode:
         """One more node, with an empty disk, which joins the others as an observer."""
-        node = SimulatedNode(self, f"n{len(self.nodes) + 1}")
-        self.nodes[node.node_id] = node
-        self.network.add(node)
+        node = self.add_machine(f"n{len({node.node_id for node in self.nodes.values()}) + 1}")
         node.start()
+        return node
+
+    def add_machine(self, node_id: str) -> SimulatedNode:
+        """With an empty disk, and not started. Another machine may have a node of this id already."""
+        node = SimulatedNode(self, f"{node_id}@{len(self.nodes) + 1}" if node_id in self.nodes else node_id)
+        self.nodes[node.machine] = node
+        self.network.add(node)
         return node
 
     def __enter__(self) -> Self:
@@ -194,9 +209,9 @@ class SimulatedCluster:
         for node in self.nodes.values():
             if node.is_running:
                 state = "paused" if node.is_paused else "runs"
-                lines.append(f"{node.node_id} {state} {node.status} connected {self.network.connected(node.node_id)}")
+                lines.append(f"{node.machine} {state} {node.status} connected {self.network.connected(node.machine)}")
             else:
-                lines.append(f"{node.node_id} is down")
+                lines.append(f"{node.machine} is down")
         return "\n".join(lines)
 
     # What happened.

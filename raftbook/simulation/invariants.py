@@ -31,6 +31,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.invariants import check_money
+from raftbook.errors import LogConflictError, RaftbookError
 from raftbook.member.member import CONFIGURATION_ORIGIN
 from raftbook.replication.binding import decode_cluster_id
 from raftbook.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
@@ -115,6 +116,14 @@ class Invariants:
         ballot = (journal.term, journal.voted_for)
         self._seen[node.node_id] = _Seen(self._all_now(node), ballot, journal.newest_list)
         self.state_restored(node, node.state.index)
+
+    def node_halted(self, node: SimulatedNode, error: RaftbookError) -> None:
+        self.halts[error.code] += 1
+        is_wrong = isinstance(error, LogConflictError) and self.needs_durability and not self.tainted
+        require(not is_wrong, f"{node.node_id} halts, though nobody has made a mistake: {error}")
+
+    def disk_replaced(self, node: SimulatedNode) -> None:
+        self.pasts.wiped(node.node_id)
 
     def files_opened(self, node: SimulatedNode, before: Journal, now: Journal, all_was_durable: bool) -> None:
         """A process has read what the one before it left. `all_was_durable`: nothing waited for the disk then."""

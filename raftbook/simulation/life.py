@@ -10,7 +10,7 @@ import random
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 from raftbook.intake import IntakeLimits
 from raftbook.replication.ordered_log import RaftSettings
@@ -51,6 +51,8 @@ class Figures:
     faults: Counter[str] = field(default_factory=Counter)
     crash_points: Counter[str] = field(default_factory=Counter)
     halts: Counter[str] = field(default_factory=Counter)
+    beyond_help: Counter[str] = field(default_factory=Counter)
+    """By cause, the lives in which an accident lost a command where no node could notice it (accident_checks.py)."""
     disk_operations: Counter[str] = field(default_factory=Counter)
     events: Counter[str] = field(default_factory=Counter)
     """By kind, and by reason where there is one, what the exchange told."""
@@ -61,9 +63,17 @@ class Outcome(Figures):
     """One life, and how it ended."""
 
     seed: int
-    recovery_s: float
-    convergence_s: float
+    recovery_s: float = 0.0
+    convergence_s: float = 0.0
     trace_digest: str
+
+
+class Life(Protocol):
+    """`live`, or `accidents.live_with_accidents`."""
+
+    def __call__(
+        self, seed: int, *, steps: int = ..., member_count: int | None = ..., story: list[str] | None = ...
+    ) -> Outcome: ...
 
 
 def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:

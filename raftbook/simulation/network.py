@@ -5,6 +5,9 @@ stalls: what is under way waits and arrives after the heal, unless the connectio
 end has heard nothing for `IDLE_TIMEOUT_S`. A *broken* connection loses what is under way; each end learns of it in its
 own time, and may send into the void until then. Afterwards the nodes connect again, with new greetings. A direction on
 which too many messages wait breaks the connection: the receiver reads too slowly.
+
+Links are between machines. A machine has the name of its node, unless an accident has left two with one node id. Then a
+peer talks to the process that started last, as the transport does.
 """
 
 from __future__ import annotations
@@ -16,7 +19,8 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from raftbook.replication.messages import Hello, Message
+from raftbook.replication.binding import why_apart
+from raftbook.replication.messages import CLUSTER_ID_VERSION, Hello, Message
 from raftbook.simulation.scheduler import Scheduler
 
 if TYPE_CHECKING:
@@ -45,30 +49,39 @@ class SimulatedNetwork:
         self.max_waiting_messages = 10_000
         """On the way in one direction; one more, and the connection breaks."""
         self.messages_sent = 0
+        self.twins_refused = 0
         self.message_filter: Callable[[str, str, Message], bool] | None = None
         """(sender, receiver, message) -> whether to let it pass; for tests that lose single messages."""
         self._scheduler = scheduler
         self._random = random_source
         self._nodes: dict[str, SimulatedNode] = {}
         self._connections: dict[tuple[str, str], _Connection] = {}
+        self._links: dict[str, dict[str, _Connection]] = {}
+        """By machine and id of the peer, the connections that are up at that end."""
         self._cut: set[tuple[str, str]] = set()
 
     def add(self, node: SimulatedNode) -> None:
-        for other in self._nodes:
-            self._redial(_pair(node.node_id, other))
-        self._nodes[node.node_id] = node
+        for other in self._nodes.values():
+            if other.node_id != node.node_id:
+                self._redial(_pair(node.machine, other.machine))
+        self._nodes[node.machine] = node
+        self._links[node.machine] = {}
 
     # What a node asks for.
 
     def connected(self, node_id: str) -> tuple[str, ...]:
         """The peers that it can send to, sorted."""
-        connections = self._connections.values()
-        return tuple(sorted(_other(connection.ends, node_id) for connection in connections if node_id in connection.up))
+        return tuple(sorted(self._links[node_id]))
 
-    def send(self, sender: str, receiver: str, message: Message) -> bool:
-        connection = self._connections.get(_pair(sender, receiver))
-        if connection is None or sender not in connection.up:
+    def machine_of(self, peer: str, seen_from: str) -> str:
+        """Where a peer that is connected runs."""
+        return _other(self._links[seen_from][peer].ends, seen_from)
+
+    def send(self, sender: str, peer: str, message: Message) -> bool:
+        connection = self._links[sender].get(peer)
+        if connection is None:
             return False
+        receiver = _other(connection.ends, sender)
         self.messages_sent += 1
         if self.message_filter is not None and not self.message_filter(sender, receiver, message):
             return True
@@ -86,13 +99,10 @@ class SimulatedNetwork:
 
     def reaching(self, node_id: str) -> list[str]:
         """The peers that can hear this node and be heard by it."""
-        return [
-            peer
-            for peer in self.connected(node_id)
-            if len(self._connections[_pair(node_id, peer)].up) == 2 and self._may_hear(node_id, peer)
-        ]
+        links = sorted(self._links[node_id].items())
+        return [peer for peer, connection in links if len(connection.up) == 2 and self.may_hear(*connection.ends)]
 
-    def _may_hear(self, one: str, other: str) -> bool:
+    def may_hear(self, one: str, other: str) -> bool:
         """Both processes run, and no direction between them is cut."""
         are_awake = all(self._nodes[end].is_running and not self._nodes[end].is_paused for end in (one, other))
         return are_awake and (one, other) not in self._cut and (other, one) not in self._cut
@@ -141,6 +151,7 @@ class SimulatedNetwork:
 
     def node_died(self, node_id: str, *, silently: bool) -> None:
         """Peers learn at once that a process died, but of a machine only because it is silent."""
+        self._links[node_id].clear()
         for connection in self._connections.values():
             if node_id in connection.ends:
                 connection.up.discard(node_id)
@@ -160,13 +171,21 @@ class SimulatedNetwork:
     def _dial(self, pair: tuple[str, str]) -> None:
         if pair in self._connections:
             return
-        if not self._may_hear(*pair):
+        nodes = [self._nodes[machine] for machine in pair]
+        if not self.may_hear(*pair) or self._runs_twice(*nodes) or self._runs_twice(*nodes[::-1]) or _are_apart(*nodes):
             self._redial(pair)
             return
         connection = self._connections[pair] = _Connection(pair, waiting={node_id: deque() for node_id in pair})
-        nodes = [self._nodes[node_id] for node_id in pair]
         for node, other in (nodes, nodes[::-1]):
             self._later(node, self.delay_s, partial(self._connect, connection, node, other.hello(node)))
+
+    def _runs_twice(self, node: SimulatedNode, peer: SimulatedNode) -> bool:
+        """Whether `peer` is connected to a process with the id of `node` that has started later."""
+        if node.node_id not in self._links[peer.machine]:
+            return False
+        is_older = node.hello(peer).start < self._nodes[self.machine_of(node.node_id, peer.machine)].hello(peer).start
+        self.twins_refused += is_older
+        return is_older
 
     def _later(self, node: SimulatedNode, delay_s: tuple[float, float], action: Callable[[], None]) -> None:
         """It happens to the node's process."""
@@ -174,9 +193,14 @@ class SimulatedNetwork:
 
     def _connect(self, connection: _Connection, node: SimulatedNode, hello: Hello) -> None:
         if not connection.is_broken:
-            connection.up.add(node.node_id)
+            earlier = self._links[node.machine].get(hello.node_id)
+            if earlier is not None:
+                self._break(earlier, 0.05)
+                self._end(earlier, node.machine)
+            connection.up.add(node.machine)
+            self._links[node.machine][hello.node_id] = connection
             node.on_connected(hello.node_id, hello)
-            self._deliver(connection, hello.node_id, node.node_id)
+            self._deliver(connection, _other(connection.ends, node.machine), node.machine)
 
     def _deliver(self, connection: _Connection, sender: str, receiver: str) -> None:
         """Hand over what has arrived."""
@@ -188,7 +212,7 @@ class SimulatedNetwork:
 
             def receive(message: Message = message) -> None:
                 if receiver in connection.up:
-                    self._nodes[receiver].on_message(sender, message)
+                    self._nodes[receiver].on_message(self._nodes[sender].node_id, message)
 
             self._nodes[receiver].run(receive)
 
@@ -204,7 +228,9 @@ class SimulatedNetwork:
     def _end(self, connection: _Connection, node_id: str) -> None:
         if node_id in connection.up:
             connection.up.discard(node_id)
-            self._nodes[node_id].on_disconnected(_other(connection.ends, node_id))
+            peer = self._nodes[_other(connection.ends, node_id)].node_id
+            del self._links[node_id][peer]
+            self._nodes[node_id].on_disconnected(peer)
 
     def _forget(self, connection: _Connection) -> None:
         if connection.up:
@@ -212,6 +238,19 @@ class SimulatedNetwork:
             return
         del self._connections[connection.ends]
         self._redial(connection.ends)
+
+
+def _are_apart(one: SimulatedNode, other: SimulatedNode) -> bool:
+    """Whether the handshake shows that they belong to two clusters. Both are told so."""
+    has_ids = min(one.protocol_version, other.protocol_version) >= CLUSTER_ID_VERSION
+    for node, peer in ((one, other), (other, one)):
+        notice = peer.member.identity.notice if has_ids else None
+        reason = why_apart(node.node_id, node.member.identity.notice, peer.node_id, notice)
+        if reason is not None:
+            one.run(partial(one.on_foreign, other, reason))
+            other.run(partial(other.on_foreign, one, reason))
+            return True
+    return False
 
 
 def _pair(first: str, second: str) -> tuple[str, str]:

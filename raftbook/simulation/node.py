@@ -46,12 +46,14 @@ SILENT_FOR_S: Final = 2.0
 class SimulatedNode:
     """One member: a disk that outlives it, and while it runs a process. `life` numbers its processes."""
 
-    def __init__(self, cluster: SimulatedCluster, node_id: str) -> None:
-        self.node_id = node_id
+    def __init__(self, cluster: SimulatedCluster, machine: str) -> None:
+        """`machine` is the id of the node, or that and a suffix such as `@2` if another machine has the same."""
+        self.machine = machine
+        self.node_id = node_id = machine.partition("@")[0]
         self.protocol_version = PROTOCOL_VERSION
         """The newest that it speaks."""
         is_early = int(node_id.removeprefix("n")) <= cluster.settings.earlier_releases
-        self.newest_level = 1 if is_early else NEWEST_LEVEL
+        self.newest_level = cluster.settings.earlier_level if is_early else NEWEST_LEVEL
         """The newest feature level that its program knows."""
         self.is_running = False
         self.life = 0
@@ -66,7 +68,7 @@ class SimulatedNode:
         self.member: Member
         self.checks = cluster.checks
         self._cluster = cluster
-        self._random = random.Random(f"{cluster.seed}/{node_id}")  # noqa: S311 (repeatable numbers are wanted)
+        self._random = random.Random(f"{cluster.seed}/{machine}")  # noqa: S311 (repeatable numbers are wanted)
         self.wall_clock_ahead_ns = self._random.randrange(-MAX_CLOCK_ERROR_NS, MAX_CLOCK_ERROR_NS)
         drift = cluster.settings.clock_drift
         self.clock_rate = 1.0 + self._random.uniform(-drift, drift)
@@ -85,7 +87,9 @@ class SimulatedNode:
         """Why the last process ended by itself, or would not start."""
         self.waiting: dict[tuple[str, int], Callable[[Execution], None]] = {}
         """Clients that wait for the execution of a dot at the present process."""
-        self._backlog: deque[Callable[[], None]] = deque()
+        self._backlog: deque[Callable[[], object]] = deque()
+        self.connected_at: dict[str, float] = {}
+        """By peer, when the newest connection came about."""
         self._step_scheduled = False
         self._is_open = False
 
@@ -142,7 +146,8 @@ class SimulatedNode:
         settings = MemberSettings(*(getattr(self._cluster.settings, name) for name in MemberSettings._fields))
         if self.newest_level == NEWEST_LEVEL:
             return settings
-        return settings._replace(release=Release("earlier", self.newest_level), founders=())
+        founders = settings.founders if self.newest_level > 1 else ()
+        return settings._replace(release=Release("earlier", self.newest_level), founders=founders)
 
     def kill(self) -> None:
         """SIGKILL: the process is gone, what it wrote stays."""
@@ -157,8 +162,8 @@ class SimulatedNode:
         """The process ends by itself, and says why."""
         self.failure = error
         self.note(f"halts: {error.code}")
-        self._cluster.note(f"{self.node_id}: {error}")
-        self.checks.halts[error.code] += 1
+        self._cluster.note(f"{self.machine}: {error}")
+        self.checks.node_halted(self, error)
         if isinstance(error, StateDivergedError) and self._is_open:
             with contextlib.suppress(StorageError, ProcessKilledError, PowerLossError):
                 self._folder.keep_evidence(str(error), self.member.differences, self.state)
@@ -166,7 +171,7 @@ class SimulatedNode:
 
     def wipe(self) -> None:
         """A new, empty disk."""
-        self.checks.pasts.wiped(self.node_id)
+        self.checks.disk_replaced(self)
         assert not self.is_running
         self._renew_disk()
 
@@ -182,7 +187,7 @@ class SimulatedNode:
 
         def give_up() -> None:
             if self.is_paused and self.life == life:
-                self._cluster.network.silence(self.node_id)
+                self._cluster.network.silence(self.machine)
 
         self._cluster.scheduler.after(SILENT_FOR_S, give_up)
 
@@ -195,7 +200,7 @@ class SimulatedNode:
         while self._backlog and not self.is_paused:
             self._guard(self._backlog.popleft())
 
-    def run(self, action: Callable[[], None]) -> None:
+    def run(self, action: Callable[[], object]) -> None:
         """Something happens to the process, now or when it is resumed."""
         if not self.is_running:
             return
@@ -204,7 +209,7 @@ class SimulatedNode:
         else:
             self._guard(action)
 
-    def _guard(self, action: Callable[[], None]) -> None:
+    def _guard(self, action: Callable[[], object]) -> None:
         """Runs `action` in the process. An operating failure ends the process. Anything else is a bug and is raised."""
         outer, self._cluster.entered = self._cluster.entered, self
         try:
@@ -261,6 +266,11 @@ class SimulatedNode:
     @property
     def is_voter(self) -> bool:
         return self.raft.is_voter
+
+    @property
+    def has_kept_its_vote(self) -> bool:
+        """Its process began with a vote, and was never a learner."""
+        return self._folder.is_voter and self.member.reminded_by is None
 
     @property
     def is_durably_trusted(self) -> bool:
@@ -325,8 +335,15 @@ class SimulatedNode:
 
     def on_connected(self, peer: str, hello: Hello) -> None:
         self.note(f"connected to {peer}, fresh {hello.fresh}")
+        self.connected_at[peer] = self._cluster.scheduler.now
         self.member.connected(peer, hello)
         self.schedule_step()
+
+    def on_foreign(self, peer: SimulatedNode, reason: str) -> None:
+        self.note(f"keeps out {peer.machine}: {reason}")
+        self._cluster.refused_handshakes += 1
+        if peer.journal.commit_index:
+            self.member.check_known(peer.node_id)
 
     def on_disconnected(self, peer: str) -> None:
         self.note(f"disconnected from {peer}")
@@ -334,14 +351,15 @@ class SimulatedNode:
         self.schedule_step()
 
     def on_message(self, peer: str, message: Message) -> None:
-        self._cluster.note_message(self.node_id, peer, message)
+        self._cluster.note_message(self.machine, peer, message)
         self.checks.message_received(self, peer)
         try:
             self.member.received(peer, message)
         except ProtocolError as error:
             self.note(f"ends the connection to {peer}: {error}")
             self._cluster.protocol_errors += 1
-            self._cluster.network.break_connection(self.node_id, peer)
+            network = self._cluster.network
+            network.break_connection(self.machine, network.machine_of(peer, self.machine))
         self._writers.mind_installation()
         self.checks.node_moved(self)
         self.schedule_step()
@@ -395,7 +413,7 @@ class SimulatedNode:
         self._writers.take_snapshot()
 
     def note(self, line: str) -> None:
-        self._cluster.note(f"{self.node_id} {line}")
+        self._cluster.note(f"{self.machine} {line}")
 
     def replica_apply(self, replica: StateReplica, index: int, entry: bytes) -> None:
         """Tests replace this to make applying fail, or slow."""
@@ -420,4 +438,4 @@ class SimulatedNode:
         self.crash_in = None
         self._backlog.clear()
         self.waiting = {}
-        self._cluster.network.node_died(self.node_id, silently=silently)
+        self._cluster.network.node_died(self.machine, silently=silently)

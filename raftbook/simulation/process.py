@@ -44,12 +44,12 @@ class SimulatedTransport:
 
     @property
     def connected(self) -> tuple[str, ...]:
-        return self._network.connected(self._node.node_id)
+        return self._network.connected(self._node.machine)
 
     def send(self, peer: str, message: Message) -> bool:
         self._node.crash_point("send")
         self._node.checks.message_sent(self._node, peer, message)
-        return self._network.send(self._node.node_id, peer, message)
+        return self._network.send(self._node.machine, peer, message)
 
     def send_many(self, peers: Sequence[str], message: Message) -> tuple[str, ...]:
         return tuple(peer for peer in peers if self.send(peer, message))

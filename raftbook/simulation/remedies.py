@@ -18,13 +18,14 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.request import Request
 from raftbook.engine.state import Funds
 from raftbook.errors import StorageError
-from raftbook.member import member
+from raftbook.member import cluster_identity, member, storage_folder
 from raftbook.member.clocks import Clocks
 from raftbook.member.gossip import Gossip
+from raftbook.member.member import Member
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication import log_records, write_ahead_log
 from raftbook.replication.elections import Standing
-from raftbook.replication.guard import Comparison, Verified
+from raftbook.replication.guard import Comparison, Mismatch, Verified
 from raftbook.replication.journal import Journal, ListedVoters
 from raftbook.replication.log_records import SegmentReader
 from raftbook.replication.log_segments import LogImage
@@ -34,8 +35,11 @@ from raftbook.replication.outbox import Outbox
 from raftbook.replication.raft_core import RaftCore
 from raftbook.replication.raft_node import RaftNode
 from raftbook.replication.replicator import Replicator
+from raftbook.replication.snapshot_transfer import Installation
 from raftbook.replication.write_ahead_log import WriteAheadLog
-from raftbook.simulation.life import live
+from raftbook.simulation import network
+from raftbook.simulation.accidents import live_with_accidents
+from raftbook.simulation.life import Life, live
 from raftbook.simulation.process import SimulatedWriters
 from raftbook.vocabulary import split_entry
 
@@ -47,6 +51,8 @@ PYSYNCOBJ: Final = "PySyncObj"
 """The remedy is for one of its faults; ARCHITECTURE.md has them."""
 OWN: Final = "own"
 """The remedy is for something that raftbook itself must get right."""
+ACCIDENT: Final = "accident"
+"""The remedy is for a mistake of the operator. Only lives with accidents need it."""
 
 
 class Remedy(NamedTuple):
@@ -58,6 +64,11 @@ class Remedy(NamedTuple):
     attribute: str
     fault: object
     besides: Remedy | None = None
+
+    @property
+    def life(self) -> Life:
+        """The kind of life that needs it."""
+        return live_with_accidents if self.source == ACCIDENT else live
 
 
 class Finding(NamedTuple):
@@ -85,7 +96,7 @@ def shows(remedy: Remedy, seed: int) -> str | None:
     """What breaks in the life of that seed without the remedy; None if nothing does."""
     with without(remedy):
         try:
-            live(seed, steps=REMEDY_STEPS)
+            remedy.life(seed, steps=REMEDY_STEPS)
         except AssertionError as error:
             return str(error).split("\n", maxsplit=1)[0] or "an assertion of the code itself"
     return None
@@ -321,3 +332,49 @@ def _vote_first(next_step: Any, leader: str, voters: Voters, wanted: Sequence[st
 def _forget_compacted_lists(compact: Any, journal: Journal, index: int) -> None:
     compact(journal, index)
     journal._lists[0] = ListedVoters(journal._lists[0].index, None)
+
+
+_ids_ignored = _remedy("", ACCIDENT, cluster_identity, "why_apart")(lambda *_: None)
+_remedy("nodes of two clusters keep apart", ACCIDENT, network, "why_apart", _ids_ignored)(lambda *_: None)
+_remedy("a node with an empty log passes no commands on", ACCIDENT, Member, "_may_gossip")(lambda *_: True)
+
+
+@_remedy("a recovered cluster has a new id", ACCIDENT, storage_folder, "successor_of")
+def _same_id(successor_of: Any, binding: Any, *arguments: Any) -> Any:
+    return binding or successor_of(binding, *arguments)
+
+
+@_remedy("a founder listens first", ACCIDENT, Standing, "__init__")
+def _founds_at_once(begin: Any, standing: Standing, founders: Voters, **arguments: Any) -> None:
+    begin(standing, founders, **{**arguments, "founding_wait_s": 0.0})
+
+
+@_remedy("a node that meets a member founds nothing", ACCIDENT, Standing, "greeted")
+def _greets_only_empty_peers(greeted: Any, standing: Standing, peer: str, *, peer_is_fresh: bool) -> None:
+    if peer_is_fresh:
+        greeted(standing, peer, peer_is_fresh=True)
+
+
+@_remedy("the commands are compared, not only their terms", ACCIDENT, Comparison, "review_append")
+def _believing_review(review_append: Any, comparison: Comparison, previous: tuple[int, int], *rest: Any) -> Any:
+    """As Raft has it: two logs that have the same term at an index are the same up to there."""
+    log = comparison._log
+    if log.term_at(previous[0]) == previous[1]:
+        comparison.index = max(comparison.index, previous[0])
+    review = review_append(comparison, previous, *rest)
+    return Mismatch(log.last_index + 1) if previous[0] > log.last_index else review
+
+
+@_remedy("a leader has to reach what is committed", ACCIDENT, Comparison, "__init__")
+def _any_length(begin: Any, comparison: Comparison, *arguments: Any) -> None:
+    """So entries that a snapshot covers are confirmed, though they are those of another cluster."""
+    begin(comparison, *arguments)
+    comparison._has_seen_end = True
+
+
+_no_evidence = _remedy("", ACCIDENT, Journal, "_evidently_committed_index")(lambda *_: 0)
+_remedy("the commit index outlives its process", ACCIDENT, WriteAheadLog, "record_commit", _no_evidence)(
+    lambda *_: None
+)
+_remedy("a snapshot has to continue the state", ACCIDENT, Installation, "_check_continues")(lambda *_: None)
+_remedy("an old copy has no vote", ACCIDENT, RaftNode, "reminded")(lambda *_: False)

@@ -64,11 +64,9 @@ def test_when_the_leader_dies_just_before_the_next_one_logs_it():
         leader = settled(cluster)
         expire_time = enter(cluster, leader, "gtd", 1.0)
         cluster.wait(lambda: leader.wall_clock_ns() > expire_time - SECOND_NS // 100)
-        index = leader.status.last_index
         leader.kill()
         cluster.run_for(0.02)
-        last_entries = [node.journal.last_regular_index(node.status.last_index) for node in cluster.running]
-        assert last_entries == [index, index], "the old leader has not logged it"
+        assert not any(status_at(node, "gtd") is OrderStatus.EXPIRED for node in cluster.running)
         cluster.wait_for_leader()
         cluster.wait(lambda: is_expired_at_all(cluster, "gtd"), timeout_s=0.2)
         leader.start()

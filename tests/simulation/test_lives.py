@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.life import live
 from tests.support.compiled import in_full_if_compiled
 
@@ -36,7 +37,17 @@ def test_whatever_happens_the_promise_holds(first):
         assert events[name] > 0, f"{name}: {events}"
 
 
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("first", range(1, SEED_COUNT + 1, BLOCK))
+def test_whatever_the_operator_does_nothing_is_lost_in_silence(first):
+    outcomes = [live_with_accidents(seed) for seed in range(first, min(first + BLOCK, SEED_COUNT + 1))]
+    assert sum(outcome.answered for outcome in outcomes) > 20 * len(outcomes)
+    halts = sum((outcome.halts for outcome in outcomes), Counter())
+    assert halts["wrong_cluster"] > 0, "no two clusters have met"
+
+
 def test_one_seed_is_one_story():
+    assert live_with_accidents(7) == live_with_accidents(7)
     assert live(7, steps=STEPS) == live(7, steps=STEPS)
     assert live(7, steps=STEPS).trace_digest != live(8, steps=STEPS).trace_digest
 

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 import raftbook.simulation
-from raftbook.simulation.life import live
 from raftbook.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, shows, without
 from tests.support.compiled import in_full_if_compiled, skip_if_machine_code
 
@@ -37,9 +36,9 @@ def test_without_it_that_seed_breaks_the_promise(remedy):
 
 @pytest.mark.timeout(300)
 def test_with_it_none_of_those_seeds_does():
-    seeds = sorted(set(SEEDS.values()))
-    for seed in seeds[: in_full_if_compiled(len(seeds), 2)]:
-        live(seed, steps=REMEDY_STEPS)
+    lives = list(dict.fromkeys((remedy.life, SEEDS[remedy.name]) for remedy in REMEDIES))
+    for life, seed in in_full_if_compiled(lives, (lives[0], lives[-1])):
+        life(seed, steps=REMEDY_STEPS)
 
 
 def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_afterwards():
