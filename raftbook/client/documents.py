@@ -402,6 +402,9 @@ class Cluster(TypedDict):
     `quorum` is true if that node can reach a majority. `leader` is the id of the leader, or None if it knows none.
     `feature_level` is that of the exchange. `next_vote` says what has to happen before the next node gets or loses its
     vote. Only the leader tells it. `voters` is the newest committed list of voters.
+
+    `id` is None below feature level 4, and until the node has learned it. `kept_out` has the nodes that this one has
+    just refused, since they belong to another cluster of this name or run twice: by id, a sentence that says so.
     """
 
     name: str
@@ -411,7 +414,7 @@ class Cluster(TypedDict):
     feature_level: NotRequired[int]
     voters: NotRequired[list[str]]
     next_vote: NotRequired[str]
-    kept_out: NotRequired[dict[str, str]]
+    kept_out: NotRequired[str | str]
     nodes: list[ClusterNode]
 
 
@@ -428,7 +431,7 @@ class Node(TypedDict):
     node_id: str
     cluster: str
     cluster_id: NotRequired[str | None]
-    kept_out: NotRequired[dict[str, str]]
+    kept_out: NotRequired[str | str]
     role: Literal["leader", "candidate", "follower", "learner", "observer"]
     leader: str | None
     term: int

@@ -331,7 +331,7 @@ class Member:
             [
                 node.node_id
                 for node in self.state.exchange.nodes.values()
-                if node.is_voter and node.node_id != node_id and node.node_id in (*self.raft.voters, *working)
+                if node.is_voter and node.node_id != node_id and node.node_id in [*self.raft.voters, *working]
             ]
         )
         if staying and node_id in self.raft.voters and node_id in working and not is_majority(staying, working):
