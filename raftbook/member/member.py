@@ -327,14 +327,15 @@ class Member:
         reports = {peer: self.heard[peer].report for peer in self._transport.connected if peer in self.heard}
         reports[self._node_id] = self.own_report()
         working = [node for node, report in reports.items() if report.role != "learner" and not report.storage_full]
+        voters = self.raft.voters
         staying = tuple(
             [
                 node.node_id
                 for node in self.state.exchange.nodes.values()
-                if node.is_voter and node.node_id != node_id and node.node_id in [*self.raft.voters, *working]
+                if node.is_voter and node.node_id != node_id and (node.node_id in voters or node.node_id in working)
             ]
         )
-        if staying and node_id in self.raft.voters and node_id in working and not is_majority(staying, working):
+        if staying and node_id in voters and node_id in working and not is_majority(staying, working):
             idle = " and ".join([node for node in staying if node not in working])
             raise MajorityNeededError(
                 f"without {node_id}, the cluster would have no working majority: {idle} cannot vote now, as far as "

@@ -708,6 +708,7 @@ class TcpPeerTransport:
         self._established[peer] = connection
         self._connected = None
         self._faults.pop(peer, None)
+        self._foreign.pop(peer, None)
         self._log.info(
             "peer_connected", peer=peer, start=hello.start, fresh=hello.fresh, dialled=bool(connection.dialled)
         )

@@ -51,6 +51,8 @@ async def backed_up(cluster: SystemCluster) -> tuple[str, dict]:
             await client.submit(order(f"b{number}"))
         await client.submit(order("kept"))
         assert len(await client.fills(account="buy", at_least=client.log_index)) == 6
+    if cluster.config.limits == SHORT_LOG:
+        await wait_for_log(cluster, "n3", "snapshot written")
     folder = str(cluster.folder / "backup")
     return folder, await done(cluster, "backup", folder, node_id="n3")
 
