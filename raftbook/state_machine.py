@@ -174,10 +174,11 @@ class StateMachine:
     def from_snapshot(cls, raw: bytes) -> StateMachine:
         """Raises SnapshotError if the snapshot is truncated, altered, of another version, or contradicts itself."""
         fields = decode_snapshot(raw)
-        if type(fields) is not list or (*fields[:1], len(fields)) not in [*_FIELD_COUNTS.items()]:
+        version = fields[0] if type(fields) is list and fields else None
+        if type(fields) is not list or type(version) is not int or len(fields) != _FIELD_COUNTS.get(version):
             raise SnapshotError("the content of the snapshot has a version that this release cannot read")
         padded: list[object] = [*fields, None, None]
-        version, index, chain_digest, trades, exchange, voters, cluster_id, *_ = padded
+        _, index, chain_digest, trades, exchange, voters, cluster_id, *_ = padded
         if type(index) is not int or not 0 <= index <= MAX_INTEGER:
             raise SnapshotError("the log index of the snapshot is out of range")
         if type(chain_digest) is not bytes or len(chain_digest) != _DIGEST_BYTES:
