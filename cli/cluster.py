@@ -84,7 +84,8 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
     kept_out = cluster.get("kept_out", {})
     sentences = list(kept_out.values())
     if not cluster["quorum"]:
-        return [*sentences, no_quorum(cluster, reasons), HAVE_MOVED]
+        is_alone = not kept_out and sum(node["reachable"] for node in cluster["nodes"]) == 1
+        return [*sentences, no_quorum(cluster, reasons), *([HAVE_MOVED] if is_alone else [])]
     if cluster["leader"] is None:
         sentences.append(_why_no_leader(cluster))
     missing = [node for node in cluster["nodes"] if not node["reachable"] and node["id"] not in kept_out]
@@ -130,7 +131,8 @@ def _why_no_leader(cluster: Json) -> str:
         return "there is no leader; a new cluster is founded within seconds, unless [cluster] id is set"
     return (
         f"there is no leader, since the folders of {' and '.join(learners)} are empty or old, and the other nodes are "
-        "no majority. Stop the node with the highest commit index, and run `raftbook node recover` there"
+        "no majority. Of these, stop the one with the newest log (`raftbook log dump`: highest term, then highest "
+        "index), and run `raftbook node recover` there"
     )
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from raftbook.errors import DataFolderError, ProtocolError
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.binding import why_apart
+from raftbook.replication.binding import decode_cluster_id, why_apart
 from raftbook.replication.messages import CLUSTER_ID_VERSION, Binding, ClusterNotice, Hello, PeerTransport
+from raftbook.state_machine import StateMachine
 
 
 class ClusterIdentity:
@@ -35,13 +36,22 @@ class ClusterIdentity:
         """What this member tells its peers. With an empty log, it goes by its configuration."""
         binding, journal = self._folder.binding, self._folder.journal
         if binding is None and self._configured_id is not None and journal.last_index == 0:
-            binding = Binding(self._configured_id, since_index=1)
+            return ClusterNotice(Binding(self._configured_id, since_index=1), is_wish=True)
         return ClusterNotice(binding, journal.commit_index)
 
     @property
     def is_fresh(self) -> bool:
         """Nothing that this member knows speaks against founding a cluster."""
         return self._folder.journal.last_index == 0 and self.notice.binding is None
+
+    def review(self, state: StateMachine) -> None:
+        """Bind this member as soon as it knows that the id is committed: by its log, or by a snapshot."""
+        if self._folder.binding is not None:
+            return
+        entry = self._folder.journal.committed_id_entry
+        cluster_id = state.cluster_id if entry is None else decode_cluster_id(entry.command)
+        if cluster_id is not None:
+            self._bind(Binding(cluster_id, state.index if entry is None else entry.index))
 
     def connected(self, peer: str, hello: Hello) -> None:
         if hello.protocol_version < CLUSTER_ID_VERSION:
@@ -57,7 +67,7 @@ class ClusterIdentity:
     def told(self, peer: str, notice: ClusterNotice | None) -> None:
         self._notices[peer] = notice
         own = self.notice
-        # A member that is not bound may be about to apply the id. It leaves the decision to its peer.
+        # A member that is not bound may be about to learn the id. It leaves the decision to its peer.
         reason = None if own.binding is None else why_apart(self._node_id, own, peer, notice)
         if reason is not None:
             self._apart[peer] = reason
@@ -74,14 +84,11 @@ class ClusterIdentity:
         notice = self._notices.get(leader)
         if notice is None or notice.binding is None:
             return self.notice.binding is None
-        own = self.notice.binding
-        if own is not None and own.cluster_id not in (notice.binding.cluster_id, *notice.binding.earlier_ids):
-            return False  # This member knows of a recovery that its leader does not.
-        if notice.binding.cluster_id != self.cluster_id:
-            self.bind(notice.binding)
+        if self._folder.binding is None:
+            self._bind(notice.binding)
         return True
 
-    def bind(self, binding: Binding) -> None:
+    def _bind(self, binding: Binding) -> None:
         """Raises as the constructor does."""
         self._check_configuration(binding)
         self._folder.bind(binding)

@@ -40,7 +40,8 @@ class DigestComparison:
         self._node_id = node_id
         self._waiting: dict[str, Claim] = {}
         """Claims about indexes that this member has not reached."""
-        self._agreed: dict[str, int] = {}
+        self.agreed: dict[str, int] = {}
+        """By connected peer, the highest index at which it had the same digest."""
         self._differences: dict[str, Difference] = {}
 
     @property
@@ -60,7 +61,7 @@ class DigestComparison:
     def forget(self, peer: str) -> None:
         """The peer may come back with another state, rebuilt."""
         self._waiting.pop(peer, None)
-        self._agreed.pop(peer, None)
+        self.agreed.pop(peer, None)
         self._differences.pop(peer, None)
 
     def review(self, own_index: int, digest_at: Callable[[int], str | None]) -> None:
@@ -76,12 +77,12 @@ class DigestComparison:
             if own_digest is None or peer in self._differences:
                 continue
             if own_digest == claim.digest:
-                self._agreed[peer] = max(claim.log_index, self._agreed.get(peer, 0))
+                self.agreed[peer] = max(claim.log_index, self.agreed.get(peer, 0))
             else:
                 self._differences[peer] = Difference(peer, claim.log_index, own_digest, claim.digest)
 
     def agreed_index(self, own_index: int, voters: Voters) -> int:
         """Up to here more than half of the voters are known to have the same digests as this member."""
-        agreed = {**self._agreed, self._node_id: own_index}
+        agreed = {**self.agreed, self._node_id: own_index}
         indexes = sorted([agreed.get(voter, 0) for voter in voters], reverse=True)
         return indexes[len(voters) // 2]

@@ -38,7 +38,6 @@ from raftbook.replication.messages import (
     RELEASE_VERSION,
     WALL_CLOCK_VERSION,
     AppendEntries,
-    Binding,
     ClusterNotice,
     Hello,
     IntakeDelta,
@@ -157,8 +156,6 @@ class Member:
         self.identity = ClusterIdentity(node_id, folder, transport, settings.cluster_id)
         self._founding_index = 0
         """Of the entry with which this leader has founded the cluster, or has given it its id."""
-        self.reminded_by: str | None = None
-        """The peer that has shown this member that its folder is an old copy."""
         self.intake = Intake(folder.origin, settings.intake)
         self._replica = Replica(folder.state, self.intake, observer)
         self._gossip = Gossip(self.intake)
@@ -191,6 +188,7 @@ class Member:
             settings=settings.raft,
             applied_index=folder.state.index,
         )
+        self.raft.agreed_indexes = self._digests.agreed
 
     # How it stands.
 
@@ -383,7 +381,7 @@ class Member:
         # By the very type: the messages have a metaclass for which `isinstance` asks around.
         if type(message) is NodeReport:
             if message.role not in ("observer", "learner") or message.last_index > self._folder.journal.last_index:
-                self.check_known(peer)
+                self._check_known(peer)
             self.heard[peer] = HeardReport(message, self._clock())
             self.room.told(peer, storage_full=message.storage_full, is_voter=message.role != "learner")
             if message.storage_full:
@@ -403,13 +401,22 @@ class Member:
             self.identity.told(peer, message)
             self.identity.check(peer)
         elif type(message) is LogReminder:
-            if self.raft.reminded(message.commit_index):
-                self.reminded_by = peer
+            self.raft.reminded(message.commit_index)
         elif type(message) not in (AppendEntries, SnapshotChunk) or self.identity.may_follow(peer):
             self.raft.received(peer, message)
+            self.identity.review(self.state)
 
-    def check_known(self, peer: str) -> None:
-        """`peer` has a vote, or a log that it cannot have got here. Raises LogConflictError if that cannot be.
+    def kept_out(self, peer: str) -> None:
+        """The handshake has refused `peer`, which has a log. Raises LogConflictError if this member may be at fault.
+
+        It is not if an operator has confirmed its cluster, in the configuration or by a recovery.
+        """
+        binding = self._folder.binding
+        if self._settings.cluster_id is None and not (binding is not None and binding.is_recovered):
+            self._check_known(peer)
+
+    def _check_known(self, peer: str) -> None:
+        """Raises LogConflictError if this member is the only voter, and does not know `peer`.
 
         A member that votes alone knows every node of its cluster. Otherwise it has lost its disk or runs from an old
         copy, and leads a second cluster.
@@ -429,8 +436,7 @@ class Member:
             # So the next entry and the notice that the last one is committed leave in one write.
             self._order_submissions()
         self.raft.tick()
-        if self._folder.binding is None and (cluster_id := self.state.cluster_id) is not None:
-            self.identity.bind(Binding(cluster_id, self.state.index))
+        self.identity.review(self.state)
         if self.raft.leads:
             self._order_submissions()
         elif len(self.intake) and self._may_gossip:

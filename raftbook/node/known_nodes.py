@@ -39,7 +39,11 @@ class KnownNodes(NamedTuple):
 
 
 def known_nodes(
-    config: Config, node_id: str, table: Mapping[str, NodeRecord], binding: Binding | None = None
+    config: Config,
+    node_id: str,
+    table: Mapping[str, NodeRecord],
+    binding: Binding | None = None,
+    voters: tuple[str, ...] = (),
 ) -> KnownNodes:
     """`table` is the one of the exchange, and `node_id` this node. O(nodes)."""
     records = table or {
@@ -49,11 +53,13 @@ def known_nodes(
     members = tuple(record for record in records.values() if record.removed_at is None)
     votes = any(record.is_voter for record in members if record.node_id == node_id)
     configured = {node.id: node.peer for node in config.nodes}
-    # What the log says of the time before a recovery is about another cluster, which may still run.
+    # What the log says of the time before a recovery is about another cluster, which may still run. Those that vote
+    # belong to this one.
     recovered_at = binding.since_index if binding is not None and binding.is_recovered else -1
 
     def addresses_of(record: NodeRecord) -> tuple[Address, ...]:
-        logged = _address_of(record.peer_address) if record.added_at > recovered_at else None
+        is_of_this_cluster = record.added_at > recovered_at or record.node_id in voters
+        logged = _address_of(record.peer_address) if is_of_this_cluster else None
         return tuple(dict.fromkeys(filter(None, (logged, configured.get(record.node_id)))))
 
     return KnownNodes(

@@ -66,6 +66,7 @@ from raftbook.node.status import NodeStatus, PeerStatus, peer_status
 from raftbook.replication.membership import is_majority
 from raftbook.replication.messages import (
     AppendReply,
+    Binding,
     ClusterNotice,
     Hello,
     HistoryPage,
@@ -159,6 +160,8 @@ class NodeService:
         self._stopped = False
         self._table: Mapping[str, NodeRecord] | None = None
         """The nodes in the exchange, or those that were kept, of which `_nodes` was made."""
+        self._cluster: tuple[Binding | None, tuple[str, ...]] = (None, ())
+        """The binding and the voters, of which it was made too."""
         self._nodes: KnownNodes
         self._kept_nodes = KeptNodes.read(folder.disk)
         self._connected_nodes: KnownNodes | None = None
@@ -262,8 +265,10 @@ class NodeService:
     def nodes(self) -> KnownNodes:
         """The nodes of the cluster. The same object as long as nothing changes."""
         table = self._kept_nodes.newest(self._member.state)
-        if table is not self._table or self._nodes.cluster_id != self.cluster_id:
-            self._table, self._nodes = table, known_nodes(self.config, self.node_id, table, self._folder.binding)
+        cluster = (self._folder.binding, self._member.raft.voters)
+        if table is not self._table or cluster != self._cluster:
+            self._table, self._cluster = table, cluster
+            self._nodes = known_nodes(self.config, self.node_id, table, *cluster)
         return self._nodes
 
     @property
@@ -576,17 +581,16 @@ class NodeService:
         if type(message) is HistoryPage:
             self._history_supply.answered(peer, message)
             return
+        was_trusted = type(message) is LogReminder and self._member.raft.is_trusted
         try:
             self._member.received(peer, message)
         except (StateDivergedError, LogConflictError) as error:
             self._fail(error)
-        if type(message) is LogReminder and self._member.reminded_by == peer:
-            self._member.reminded_by = None
+        if was_trusted and not self._member.raft.is_trusted:
             _log.warning(
                 "this node runs from an old copy of its folder, so it has no vote until it has caught up",
                 seen_by=peer,
-                had_index=message.commit_index,
-                has_index=self._folder.journal.last_index,
+                last_index=self._folder.journal.last_index,
             )
         if type(message) is SnapshotChunk:
             self._pulse.work()
@@ -681,7 +685,7 @@ class NodeService:
             self._pulse.work()
         try:
             for node_id in self.foreign_nodes:
-                self._member.check_known(node_id)
+                self._member.kept_out(node_id)
             self._member.report()
             self._tell_differences()
             self._snapshots.review()

@@ -3,7 +3,7 @@
 Two clusters can have the same name, nodes and addresses. So a leader puts a random id into the log, as soon as the
 feature level allows it: the byte `ID_COMMAND`, then the id as text. A node is *bound* to an id:
 
-- when it applies that entry, or a snapshot that covers it. Until then, the entry may still be cut off;
+- when it knows that this entry is committed, or gets a snapshot that covers it. Until then, it may be cut off;
 - when its log is empty, and a leader that is bound sends it the first entries;
 - by `raftbook node recover` or `restore`, which make a new id. Nothing else changes the binding of a node with a log.
 
@@ -93,7 +93,7 @@ def why_apart(own_id: str, own: ClusterNotice, peer: str, theirs: ClusterNotice 
 
 def _may_join(empty: ClusterNotice, other: ClusterNotice) -> bool:
     """A node with an empty log may go on with the cluster that continues the one of its configuration."""
-    if empty.binding is None or empty.commit_index or other.binding is None:
+    if empty.binding is None or not empty.is_wish or other.binding is None:
         return False
     return empty.binding.cluster_id in other.binding.earlier_ids
 
@@ -106,7 +106,7 @@ def _is_left_behind(notice: ClusterNotice, binding: Binding) -> bool:
 
 
 def _is_foreign(notice: ClusterNotice, binding: Binding) -> bool:
-    """A member that is not bound yet is behind the entry with the id."""
+    """A member that is not bound yet has not committed the entry with the id."""
     if notice.binding is None:
         return notice.commit_index >= binding.since_index
     return notice.binding.cluster_id != binding.cluster_id

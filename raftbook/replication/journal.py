@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from raftbook.replication.binding import ID_COMMAND
 from raftbook.replication.membership import VOTERS_COMMAND, Voters, decode_voters
 from raftbook.replication.write_ahead_log import RecoveredLog, WriteAheadLog
 
@@ -56,8 +57,10 @@ class Journal:
         """Of the commands that are held in memory."""
         self._lists = [ListedVoters(recovered.base_index, snapshot_voters)]
         """The list at the base, or a later one that is committed too, and those of the entries."""
+        self._id_index = 0
+        """Of the newest entry that was added with the id of the cluster. It may have been cut off since."""
         for entry in self._entries:
-            self._note_voters(entry)
+            self._note(entry)
         self.committed(max(recovered.base_index, self._evidently_committed_index()))
 
     def _evidently_committed_index(self) -> int:
@@ -85,7 +88,7 @@ class Journal:
         assert index == self.last_index + 1
         entry = JournalEntry(command, index, term)
         self._entries.append(entry)
-        self._note_voters(entry)
+        self._note(entry)
         self.size_bytes += len(command)
         self._wal.append(index, term, command)
 
@@ -146,9 +149,19 @@ class Journal:
         committed = [listed for listed in self._lists if listed.index <= self.commit_index]
         return committed[-1].voters
 
-    def _note_voters(self, entry: JournalEntry) -> None:
+    @property
+    def committed_id_entry(self) -> JournalEntry | None:
+        """The entry with the id of the cluster, if it is held and committed."""
+        if not self.base_index < self._id_index <= self.commit_index:
+            return None
+        entry = self._entries[self._id_index - self.base_index]
+        return entry if entry.command[:1] == ID_COMMAND else None
+
+    def _note(self, entry: JournalEntry) -> None:
         if entry.command[:1] == VOTERS_COMMAND:
             self._lists.append(ListedVoters(entry.index, decode_voters(entry.command)))
+        elif entry.command[:1] == ID_COMMAND:
+            self._id_index = entry.index
 
     def term_at(self, index: int) -> int | None:
         """Term of the entry at `index`; None where the journal does not hold it (any more, or yet)."""

@@ -248,11 +248,13 @@ class Binding(_Array, frozen=True):
 class ClusterNotice(_Array, frozen=True, tag=18):
     """The sender's cluster, if it knows one, and how far it knows its log to be committed (binding.py).
 
-    It is part of the handshake, and is sent again when the sender has learned its cluster.
+    It is part of the handshake, and is sent again when the sender has learned its cluster. With `is_wish`, its log is
+    empty, and `binding` is only what its configuration says.
     """
 
     binding: Binding | None = None
     commit_index: Natural = 0
+    is_wish: bool = False
 
 
 class LogReminder(_Array, frozen=True, tag=19):

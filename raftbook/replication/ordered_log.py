@@ -46,7 +46,7 @@ class ReplicatedState(Protocol):
 
     @property
     def watermarks(self) -> Mapping[str, int]:
-        """The last executed sequence of each origin. No entry lowers one, and no two clusters share an origin."""
+        """The last executed sequence of each origin. No entry lowers one, and each start of a node is a new origin."""
 
 
 class StateReplica(Protocol):

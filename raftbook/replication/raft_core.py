@@ -200,7 +200,7 @@ class RaftCore:
         self.step_down()
 
     def follow(self, peer: str, term: int) -> None:
-        """A snapshot arrives from the leader of `term`: what an append without entries would say."""
+        """Follow `peer`, the leader of `term`."""
         if term > self.term:
             self.adopt_term(term)
         self._core._SyncObj__setState(FOLLOWER)

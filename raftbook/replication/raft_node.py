@@ -87,6 +87,8 @@ class RaftNode:
         """The voters by the newest list in this member's log, committed or not. Every majority is one of them."""
         self.observers: Collection[str] = ()
         """Those whom this member feeds when it leads, besides the voters."""
+        self.agreed_indexes: Mapping[str, int] = {}
+        """By peer: up to where its state had the same digest as this one. So far, the logs need not be compared."""
         self._wal = wal
         self._snapshots = snapshots
         self._transport = transport
@@ -106,6 +108,8 @@ class RaftNode:
         self._postpone_election()
         self.lacks_room_bytes = 0
         """How large a snapshot from the leader was, for which the disk had no room."""
+        self.is_old_copy = False
+        """A peer has shown that this process began with less than the node once had."""
         self._announced_index = 0
         self._synced_position = wal.durable_position
         self._synced_at = clock()
@@ -341,20 +345,19 @@ class RaftNode:
     def received(self, peer: str, message: Message) -> None:
         self._handlers[type(message)](peer, message)
 
-    def reminded(self, commit_index: int) -> bool:
-        """A peer has seen this member with the committed entries up to there. True if it loses its vote by that.
+    def reminded(self, commit_index: int) -> None:
+        """A peer has seen this member with the committed entries up to there.
 
         If it lacks them, it runs from an old copy of its folder, and has forgotten votes and acknowledgements.
         """
-        is_old_copy = self._standing.is_voter and self._journal.last_index < commit_index
-        if is_old_copy:
+        if self._standing.is_voter and self._journal.last_index < commit_index:
+            self.is_old_copy = True
             self._standing.is_voter = False
             self._wal.record_voter(voter=False)
             self._pre_ballot.close()
             if self._core.role != FOLLOWER:
                 self.resignation = "its folder is an old copy"
                 self._core.step_down()
-        return is_old_copy
 
     def compact(self, snapshot_index: int, keep_bytes: int, keep_entries: int) -> int:
         """A snapshot at `snapshot_index` is durable: forget older entries, but keep some for followers that lag.
@@ -592,6 +595,7 @@ class RaftNode:
         comparison = self._comparisons.get(peer)
         if comparison is None or comparison.term != term:
             comparison = self._comparisons[peer] = Comparison(self._journal, peer, term)
+        comparison.index = max(comparison.index, self.agreed_indexes.get(peer, 0))
         return comparison
 
     def _is_unproven(self, comparison: Comparison) -> bool:
@@ -685,11 +689,11 @@ class RaftNode:
             self._replica.restore(info.index, installation.state)
             self._core.applied_index = info.index
             self._commit(info.index)
-        comparison = self._comparisons.get(self._core.leader or "")
-        if comparison is not None and comparison.term == self._core.term:
-            # Whoever leads this term: what a snapshot covers is committed.
+        for comparison in self._comparisons.values():
+            # What a snapshot covers is committed. The leader may be another one by now, and may not have spoken lately.
             comparison.index = max(comparison.index, info.index)
-            self._answer_append(comparison.leader, info.index, info.index + 1, success=True)
+            if comparison.term == self._core.term:
+                self._answer_append(comparison.leader, info.index, info.index + 1, success=True)
 
     def installation_failed(self, installation: Installation, *, lacks_room: bool) -> None:
         """It could not be prepared: the leader has to send one from the beginning."""

@@ -193,7 +193,7 @@ class Installation:
         )
 
     def _check_continues(self, state: ReplicatedState) -> None:
-        """The logs have no entry in common that could be compared. But a later state has executed all the same."""
+        """The logs cannot be compared. But a later state includes every command that this member has executed."""
         for origin, sequence in self._watermarks.items():
             if state.watermarks.get(origin, 0) < sequence:
                 raise log_conflict(

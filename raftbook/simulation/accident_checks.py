@@ -124,8 +124,8 @@ class AccidentChecks(Invariants):
             require(node.journal.last_index >= known.log_index, f"{node.machine} cut off the executed entries {lost}")
         if node.raft.is_trusted and node.journal.last_index == 0:
             for other, life in self._within_reach.pop(node.machine, {}).items():
-                twins = [one for one in self._cluster.nodes.values() if one.node_id == other.node_id]
-                is_there = other.is_running and other.life == life and len(twins) == 1
+                machines = [one for one in self._cluster.nodes.values() if one.node_id in (node.node_id, other.node_id)]
+                is_there = other.is_running and other.life == life and len(machines) == 2  # No twin is in the way.
                 require(not is_there, f"{node.machine} founds a cluster, though it could reach {other.machine}")
 
     def message_sent(self, node: SimulatedNode, peer: str, message: Message) -> None:

@@ -172,9 +172,12 @@ class Nemesis:
         if name in founders and not is_majority(founders, holders):
             return False
         table = self._cluster.table.values()
-        lists = {voters for _, voters in self._lists() if voters is not None} or {founders}
+        lists = {voters for _, voters in self._lists(node) if voters is not None} or {founders}
         # A leader may give it a vote before it learns that the disk is lost.
-        if name in self._recent(self._promoted_at) | {record.node_id for record in table if record.is_voter}:
+        is_wanted = name in self._recent(self._promoted_at) | {record.node_id for record in table if record.is_voter}
+        if is_wanted and (
+            node.is_running or any(name in self._cluster.network.connected(one.machine) for one in others)
+        ):
             lists |= {(*voters, name) for voters in lists if name not in voters}
         leaving = self._recent(self._removed_at) | {record.node_id for record in table if not record.is_voter}
         return all(2 * len({*voters} - intact) < len({*voters} - leaving) for voters in lists if name in voters)
@@ -187,8 +190,8 @@ class Nemesis:
     def _note_trusted(self) -> None:
         self._trusted |= {node for node in self._cluster.running if node.is_durably_trusted} - self._rotten
 
-    def _lists(self) -> list[ListedVoters]:
-        return [node.journal.newest_list for node in self._cluster.nodes.values() if node.disk in node.journals]
+    def _lists(self, *besides: SimulatedNode) -> list[ListedVoters]:
+        return [node.journal.newest_list for node in self._cluster.others(*besides) if node.disk in node.journals]
 
     # Whom it hits.
 

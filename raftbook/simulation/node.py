@@ -270,7 +270,7 @@ class SimulatedNode:
     @property
     def has_kept_its_vote(self) -> bool:
         """Its process began with a vote, and was never a learner."""
-        return self._folder.is_voter and self.member.reminded_by is None
+        return self._folder.is_voter and not self.raft.is_old_copy
 
     @property
     def is_durably_trusted(self) -> bool:
@@ -343,7 +343,7 @@ class SimulatedNode:
         self.note(f"keeps out {peer.machine}: {reason}")
         self._cluster.refused_handshakes += 1
         if peer.journal.commit_index:
-            self.member.check_known(peer.node_id)
+            self.member.kept_out(peer.node_id)
 
     def on_disconnected(self, peer: str) -> None:
         self.note(f"disconnected from {peer}")

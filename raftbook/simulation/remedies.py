@@ -377,4 +377,4 @@ _remedy("the commit index outlives its process", ACCIDENT, WriteAheadLog, "recor
     lambda *_: None
 )
 _remedy("a snapshot has to continue the state", ACCIDENT, Installation, "_check_continues")(lambda *_: None)
-_remedy("an old copy has no vote", ACCIDENT, RaftNode, "reminded")(lambda *_: False)
+_remedy("an old copy has no vote", ACCIDENT, RaftNode, "reminded")(lambda *_: None)

@@ -9,7 +9,7 @@ import pytest
 from raftbook.errors import DataFolderError, LogConflictError
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.binding import ID_LEVEL, new_cluster_id, why_apart
-from raftbook.replication.messages import Binding, ClusterNotice
+from raftbook.replication.messages import Binding, ClusterNotice, SnapshotChunk
 from raftbook.simulation.accident_checks import AccidentChecks
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.faults import add_node
@@ -117,7 +117,8 @@ def test_a_running_cluster_gets_its_id_with_the_feature_level():
             node.restart()
             leader = cluster.settle()
         assert ids_of(cluster.running) == {None}
-        leader.run(lambda: leader.enter([RaiseLevel(ID_LEVEL)]))
+        cluster.run_for(0.1)
+        leader.enter([RaiseLevel(ID_LEVEL)])
         cluster.run_for(0.1)
         (cluster_id,) = ids_of(cluster.running)
         assert cluster_id is not None
@@ -182,6 +183,38 @@ def test_empty_nodes_with_the_old_id_in_their_configuration_join_a_recovered_clu
         empty(*others)
         assert cluster.settle().raft.voters == ("n1", "n2", "n3")
         assert ids_of(cluster.running) == {survivor.state.cluster_id} != {old_id}
+
+
+def test_a_recovered_node_goes_on_if_it_meets_an_old_node_that_it_has_never_heard_of():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        cluster.network.cut_off("n1")
+        cluster.add_node()
+        cluster.network.cut_off("n1")
+        leader = cluster.wait_for_leader("n2", "n3")
+        leader.run(lambda: leader.enter([add_node("n4")]))
+        trade(cluster, 1, "n2", "n3")
+        recover(cluster.nodes["n1"])
+        cluster.network.heal_all()
+        cluster.run_for(3.0)
+        assert cluster.nodes["n4"].status.commit_index > 0
+        assert cluster.nodes["n1"].leads
+
+
+def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confirmed():
+    with make_cluster(retain_entries=0) as cluster:
+        trade(cluster, 3)
+        leader = cluster.settle()
+        successor, follower = cluster.others(leader)
+        successor.run(successor.take_snapshot)
+        cluster.wait(lambda: successor.status.base_index == follower.status.last_index)
+        sent = []
+        cluster.network.message_filter = lambda _sender, _receiver, message: not sent.append(type(message))
+        leader.run(lambda: leader.raft.hand_over([successor.node_id]))
+        leader.schedule_step()
+        trade(cluster, 1, successor.node_id)
+        assert follower.state.index == successor.state.index
+        assert SnapshotChunk not in sent
 
 
 def test_without_ids_a_node_follows_no_leader_that_its_log_has_removed(monkeypatch):

@@ -59,13 +59,15 @@ def test_a_node_is_dialled_at_its_addresses_in_the_log_and_in_the_configuration(
     assert known.peers == {"n2": (("127.0.0.1", 9102), ("127.0.0.1", 7102))}
 
 
-def test_a_recovered_node_dials_only_those_of_its_configuration_and_those_added_since():
+def test_a_recovered_node_dials_only_those_of_its_configuration_those_added_since_and_voters():
     table = {
         f"n{number}": FIRST._replace(node_id=f"n{number}", peer_address=f"127.0.0.1:910{number}", added_at=added_at)
         for number, added_at in ((1, 2), (2, 2), (4, 30), (5, 50))
     }
     known = known_nodes(load_config("local-3", {}), "n1", table, Binding("a" * 32, 40, is_recovered=True))
     assert known.peers == {"n2": (("127.0.0.1", 7102),), "n4": (), "n5": (("127.0.0.1", 9105),)}
+    known = known_nodes(load_config("local-3", {}), "n1", table, Binding("a" * 32, 40, is_recovered=True), ("n1", "n4"))
+    assert known.peers["n4"] == (("127.0.0.1", 9104),)
 
 
 def test_the_founders_are_those_of_the_log_whatever_the_configuration_says():

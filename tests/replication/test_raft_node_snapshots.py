@@ -281,6 +281,15 @@ class TestInstallation:
             assert follower.status.last_index == last
             cluster.settle()
 
+    def test_it_is_confirmed_also_if_the_leader_has_not_spoken_lately(self):
+        with make_cluster(longest_installation_s=self.LONG) as cluster:
+            _leader, follower, _installation = self.begin(cluster)
+            cluster.network.message_filter = lambda _sender, receiver, _message: receiver != follower.node_id
+            follower.raft._core.forget_leader()
+            cluster.wait(lambda: bool(follower.restored_at))
+            cluster.network.message_filter = None
+            cluster.wait_applied(cluster.wait_for_leader().propose(b"later"))
+
     def test_one_with_another_digest_is_sent_again(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, installation = self.begin(cluster)
