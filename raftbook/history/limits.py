@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import time
 from typing import Final
 
 from raftbook.history.messages import Settings
@@ -16,8 +15,6 @@ _WRITE_AHEAD_SHARE: Final = 4
 _SPARE_PAGES: Final = 256
 """So much of the file is free for what comes, if the disk has no room."""
 _PAGES_AT_ONCE: Final = 256
-_EXPIRE_S: Final = 60.0
-"""Between two looks for what has become too old."""
 
 
 class Limits:
@@ -28,7 +25,16 @@ class Limits:
         self.write_ahead_bytes = min(_MOST_WRITE_AHEAD_BYTES, settings.most_bytes // _WRITE_AHEAD_SHARE)
         self.checkpoint_bytes = min(CHECKPOINT_BYTES, self.write_ahead_bytes // 2)
         self.database_bytes = settings.most_bytes - self.write_ahead_bytes
-        self._expires_at = 0.0
+        self._keep_from: int | None = None
+        """Everything before this time is to be removed. None if that is done."""
+
+    def set_time(self, time: int) -> None:
+        """Let `enforce` remove what is older than `keep_days` at this time of the cluster.
+
+        The machine's own clock is never used: if it were ahead, it would delete the history for good.
+        """
+        if self._settings.keep_days:
+            self._keep_from = time - self._settings.keep_days * DAY_NS
 
     def has_room(self, size_bytes: int = 0) -> bool:
         """Whether the disk has room for so much more."""
@@ -46,14 +52,12 @@ class Limits:
         return (self.is_full(store) and store.remove_oldest()) or self._expire(store) or self._shrink(store)
 
     def _expire(self, store: Store) -> bool:
-        """It goes by the clock of this machine, since log time stands still in a quiet market."""
-        if not self._settings.keep_days or time.monotonic() < self._expires_at:
+        if self._keep_from is None:
             return False
-        oldest = time.time_ns() - self._settings.keep_days * DAY_NS
-        if store.remove_before(oldest):
+        if store.remove_before(self._keep_from):
             return True
-        store.remove_candles(oldest)
-        self._expires_at = time.monotonic() + _EXPIRE_S
+        store.remove_candles(self._keep_from)
+        self._keep_from = None
         return False
 
     def _shrink(self, store: Store) -> bool:

@@ -102,7 +102,13 @@ class Evidence(Struct, frozen=True, array_like=True, tag=6):
     is_final: bool
 
 
-FromNode = Told | Ask | Sync | Supply | Confirmed | Evidence
+class AgreedTime(Struct, frozen=True, array_like=True, tag=7):
+    """The time on the cluster's agreed clock, in nanoseconds. The history counts `keep_days` back from it."""
+
+    time: int
+
+
+FromNode = Told | Ask | Sync | Supply | Confirmed | Evidence | AgreedTime
 
 # --- From the process -------------------------------------------------------------------------------------------------
 

@@ -36,6 +36,7 @@ from raftbook.history.items import place_of
 from raftbook.history.limits import Limits
 from raftbook.history.mending import Mending
 from raftbook.history.messages import (
+    AgreedTime,
     Answered,
     Ask,
     Confirmed,
@@ -297,6 +298,8 @@ class HistoryProcess:
             self._hear(store, message, body)
         elif isinstance(message, Ask):
             self._asked.append(_Asked(message, time.monotonic()))
+        elif isinstance(message, AgreedTime):
+            self._limits.set_time(message.time)
         elif isinstance(message, Supply):
             if message.missing == self._missing:
                 self._take_supply(store, message.missing, message.items)

@@ -25,6 +25,7 @@ import raftbook
 from raftbook.errors import NotReadyError
 from raftbook.history.items import place_of
 from raftbook.history.messages import (
+    AgreedTime,
     Answered,
     Ask,
     Confirmed,
@@ -62,14 +63,26 @@ _SNAPSHOT_WAITS_S: Final = 60.0
 _READ_BYTES: Final = 1 << 20
 _STOP_S: Final = 5.0
 _WITNESSES: Final = 100
+_TELL_TIME_S: Final = 60.0
+"""How often the process gets the cluster's time. Each time, it removes what is older than `keep_days`."""
+_AWAIT_TIME_S: Final = 1.0
+"""The pause before the next attempt, if the node does not know the cluster's time."""
 
 
 class HistoryKeeper:
     """It hears what a ReplicaObserver does. All methods belong to the node's loop."""
 
-    def __init__(self, settings: Settings, state: Callable[[], StateMachine]) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        state: Callable[[], StateMachine],
+        agreed_time: Callable[[], int | None] = lambda: None,
+    ) -> None:
+        """`agreed_time` returns the cluster's time in nanoseconds, or None while the node cannot know it."""
         self._settings = settings
         self._state = state
+        self._agreed_time = agreed_time
+        self._time_timer: asyncio.TimerHandle | None = None
         self._on_missing: Callable[[Missing], None]
         self._index = self._told_index = state().index
         # Since the last message:
@@ -164,6 +177,14 @@ class HistoryKeeper:
             self._waiting_bytes = 0
             self._process.kill()
 
+    def _tell_time(self) -> None:
+        """Send the cluster's time now and at intervals. The time of the last entry stands still in a quiet market."""
+        time = self._agreed_time()
+        if time is not None:
+            self._write(frame(AgreedTime(time)))
+        pause_s = _AWAIT_TIME_S if time is None else _TELL_TIME_S
+        self._time_timer = asyncio.get_running_loop().call_later(pause_s, self._tell_time)
+
     def _compare(self, found: Found) -> None:
         """The file may be from another life of this node, such as one before a backup was restored."""
         state = self._state()
@@ -254,6 +275,8 @@ class HistoryKeeper:
             for _, told in self._waiting:
                 self._writer.write(told)
             self._tell(is_due=True)  # So that the process sees if its file lacks anything.
+            if self._settings.keep_days:
+                self._tell_time()
             for asked, _ in self._asked.values():
                 self._writer.write(asked)
             frames = Frames()
@@ -261,6 +284,8 @@ class HistoryKeeper:
                 for body in frames.feed(data):
                     self._hear(decode_from_history(body))
         finally:
+            if self._time_timer is not None:
+                self._time_timer.cancel()
             (self._writer or own).close()
             self._writer = self._found = None
             self._has_asked_to_sync = False

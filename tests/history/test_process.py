@@ -11,6 +11,7 @@ import pytest
 from raftbook.history import store as store_module
 from raftbook.history.extent import Extent, Span
 from raftbook.history.messages import (
+    AgreedTime,
     Answered,
     Ask,
     Confirmed,
@@ -331,14 +332,12 @@ def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
 @pytest.mark.parametrize("items_per_block", [24, 100_000])
 def test_what_is_too_old_goes_while_nothing_is_traded(tmp_path, played, monkeypatch, items_per_block):
     monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", items_per_block)
-    monkeypatch.setattr("raftbook.history.limits._EXPIRE_S", 0.0)
     monkeypatch.setattr("raftbook.history.process._TURN_S", 60.0)
-    now = START_NS
-    monkeypatch.setattr(time, "time_ns", lambda: now)
+    monkeypatch.setattr(time, "time_ns", lambda: played.time + 365 * DAY_NS)  # The machine's clock does not count.
     with history(tmp_path, keep_days=2) as node:
         node.say(told_of(played, 0, played.index))
         for oldest in (START_NS, played.trades[41].timestamp, played.trades[-1].timestamp, played.time + DAY_NS):
-            now = oldest + 2 * DAY_NS
+            node.say(AgreedTime(oldest + 2 * DAY_NS))
             page = node.ask(Find("trades", 100_000), Page)
             kept = [encode_event(trade) for trade in played.trades if trade.timestamp >= oldest]
             assert [answer.item for answer in page.answers] == kept
