@@ -198,7 +198,12 @@ class NodeService:
             room_bytes=2 * self.config.limits.storage_reserve_bytes,
             keep_days=self.config.history.keep_days,
         )
-        self.history = HistoryKeeper(history, lambda: self._member.state)
+        self.history = HistoryKeeper(
+            history,
+            lambda: self._member.state,
+            # Until it is ready, a node may know no clock but its own.
+            lambda: self.log_time_now if self.ready else None,
+        )
         self._history_supply = HistorySupply(
             self.history, transport, lambda: self.nodes.peers, lambda: self._member.state, self._clock
         )

@@ -18,14 +18,14 @@ from raftbook.history.process import FILE_NAME
 from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
 from raftbook.node.history_keeper import HistoryKeeper
+from raftbook.node.service import NodeService
 from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.types import DAY_NS
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.single_node import single_node
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    from raftbook.node.service import NodeService
 
 FILLS = Find("fills", 1000)
 
@@ -238,8 +238,25 @@ async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_
 
 
 async def test_a_node_that_ends_while_its_process_starts_leaves_no_process(tmp_path):
-    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine)
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None)
     keeper.start(lambda _missing: None)
     await asyncio.sleep(0)
     await keeper.stop()
     assert keeper._process.returncode is not None
+
+
+async def test_a_quiet_history_expires_by_the_time_of_the_cluster_and_only_while_the_node_is_ready(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr("raftbook.node.history_keeper._TELL_TIME_S", 0.01)
+    monkeypatch.setattr("raftbook.node.history_keeper._AWAIT_TIME_S", 0.01)
+    async with market(tmp_path, keep_days=2) as service:
+        await trade(service, 1, 3)
+        monkeypatch.setattr(NodeService, "log_time_now", service.log_time_now + 3 * DAY_NS)
+        with monkeypatch.context() as starting:
+            starting.setattr(NodeService, "ready", False)
+            await asyncio.sleep(0.05)
+            assert len((await fills(service)).answers) == 6
+        async with asyncio.timeout(10):
+            while (await fills(service)).answers:  # noqa: ASYNC110 (nothing tells it)
+                await asyncio.sleep(0.01)
