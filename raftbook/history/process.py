@@ -59,8 +59,8 @@ from raftbook.history.messages import (
 from raftbook.history.questions import Items, Steps, answer
 from raftbook.history.spool import Spool
 from raftbook.history.store import DamagedFileError, Store, decompress, refusing_damage
+from raftbook.vocabulary.file_names import HISTORY_NAME
 
-FILE_NAME: Final = "history.sqlite"
 _COPY_NAME: Final = "copy.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20
 _WAIT_S: Final = 1.0
@@ -97,7 +97,7 @@ class HistoryProcess:
         self._connection = connection
         self._settings = settings
         self._limits = Limits(settings)
-        self._path = Path(settings.folder) / FILE_NAME
+        self._path = Path(settings.folder) / HISTORY_NAME
         self._copy_path = self._path.with_name(_COPY_NAME)
         self._node_process_id = node_process_id
         self._frames = Frames()

@@ -19,9 +19,7 @@ from raftbook.replication.messages import Binding
 from raftbook.replication.snapshot_store import SnapshotStore
 from raftbook.replication.write_ahead_log import SEGMENT_SIZE_BYTES, Identity, WriteAheadLog
 from raftbook.state_machine import StateMachine
-
-EVIDENCE_NAME: Final = "state-diverged.json"
-"""Stands in the folder of a node whose state differed from the majority's: it must not start from its files again."""
+from raftbook.vocabulary.file_names import EVIDENCE_NAME as EVIDENCE_NAME  # noqa: PLC0414 (it is exported from here too)
 
 EVIDENCE_STATE_NAME: Final = "state-diverged.state"
 """The state as the node had it in memory then, encoded as in a snapshot."""

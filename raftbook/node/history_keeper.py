@@ -76,7 +76,7 @@ class HistoryKeeper:
         self,
         settings: Settings,
         state: Callable[[], StateMachine],
-        agreed_time: Callable[[], int | None] = lambda: None,
+        agreed_time: Callable[[], int | None],
     ) -> None:
         """`agreed_time` returns the cluster's time in nanoseconds, or None while the node cannot know it."""
         self._settings = settings

@@ -18,10 +18,10 @@ from raftbook.node.config import Address, Config, parse_address
 from raftbook.replication.disk import Disk
 from raftbook.replication.messages import Binding
 from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.file_names import NODES_NAME
 from raftbook.vocabulary.records import NodeRecord
 
-FILE_NAME: Final = "nodes.json"
-_NEW_FILE_NAME: Final = "nodes.json.new"
+_NEW_FILE_NAME: Final = f"{NODES_NAME}.new"
 _decode: Final = msgspec.json.Decoder(tuple[int, list[NodeRecord]]).decode
 
 
@@ -100,7 +100,7 @@ class KeptNodes(NamedTuple):
     def read(cls, disk: Disk) -> KeptNodes:
         """What `write` has left in the node's folder. Nothing, if the file is damaged or of a later release."""
         try:
-            log_index, nodes = _decode(disk.read(FILE_NAME) if FILE_NAME in disk.names() else b"")
+            log_index, nodes = _decode(disk.read(NODES_NAME) if NODES_NAME in disk.names() else b"")
         except msgspec.DecodeError:
             return cls()
         return cls(log_index, {node.node_id: node for node in nodes})
@@ -119,5 +119,5 @@ class KeptNodes(NamedTuple):
         except StorageFullError:
             return
         disk.sync(_NEW_FILE_NAME)
-        disk.rename(_NEW_FILE_NAME, FILE_NAME)
+        disk.rename(_NEW_FILE_NAME, NODES_NAME)
         disk.sync_directory()

@@ -21,7 +21,7 @@ from raftbook.member.storage_folder import StorageFolder
 from raftbook.node.config import Address, Config, NodeConfig, parse_address
 from raftbook.node.known_nodes import KeptNodes, founders_of
 from raftbook.node.repair import ask_nodes, has_log
-from raftbook.offline.backup import HISTORY_NAME, Manifest, verify_backup
+from raftbook.offline.backup import Manifest, verify_backup
 from raftbook.offline.node_folder import RESTORING_NAME, refuse_backup
 from raftbook.offline.stored_node import StoredNode
 from raftbook.replication.binding import new_cluster_id
@@ -34,6 +34,7 @@ from raftbook.replication.snapshot_files import is_snapshot_name
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import Command, RemoveNode
+from raftbook.vocabulary.file_names import HISTORY_PATH
 from raftbook.vocabulary.records import NodeRecord
 
 
@@ -189,7 +190,7 @@ def _write(backup: Backup, folder: Path, node_id: str, restored: Restored, *, en
         disk.create(RESTORING_NAME)
         disk.sync_directory()
         for name in backup.manifest.files:
-            if name == HISTORY_NAME or is_snapshot_name(name):
+            if name == HISTORY_PATH or is_snapshot_name(name):
                 _copy(backup.folder / name, folder / name)
         # The segments name their node, so the log is written anew.
         log = inspect(source.disk)

@@ -29,10 +29,7 @@ from raftbook.errors import DamagedLogError, DataFolderError, StateDivergedError
 from raftbook.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.offline.stored_node import StoredNode
 from raftbook.replication.disk import ReadableDisk, sync_bytes, sync_names
-
-HISTORY_NAME: Final = "history/history.sqlite"
-NODES_NAME: Final = "nodes.json"
-EVIDENCE_NAME: Final = "state-diverged.json"
+from raftbook.vocabulary.file_names import EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 
 _VERSION: Final = 1
 _ATTEMPTS: Final = 10
@@ -189,7 +186,7 @@ def _copy(folder: Path, target: Path, cluster: str, node_id: str) -> None:
                 f"{cluster}; check --config, --id and --data-dir"
             )
         if history is not None:
-            _copy_history(history, folder / HISTORY_NAME, target / HISTORY_NAME)
+            _copy_history(history, folder / HISTORY_PATH, target / HISTORY_PATH)
             history.close()  # The node's write-ahead file grows while this transaction lasts.
         for name in node.disk.names():
             _write(target / name, _pieces(node.disk, name))
@@ -198,7 +195,7 @@ def _copy(folder: Path, target: Path, cluster: str, node_id: str) -> None:
 @contextmanager
 def _one_moment(folder: Path) -> Iterator[tuple[StoredNode, sqlite3.Connection | None]]:
     """The log and the history, which do not change any more. They fit each other, unless the node's own do not."""
-    path = folder / HISTORY_NAME
+    path = folder / HISTORY_PATH
     for attempts_left in reversed(range(_ATTEMPTS)):
         with ExitStack() as opened:
             history, state = opened.enter_context(_history_at(path, path))
@@ -268,7 +265,7 @@ def _explained(backup: Path) -> Iterator[None]:
 
 def _check(copy: Path, source: Path) -> Checked:
     """Reads all of `copy`, and replays it from its newest snapshot. Errors name `source`, where the files came from."""
-    with _history_at(copy / HISTORY_NAME, source / HISTORY_NAME) as (connection, history):
+    with _history_at(copy / HISTORY_PATH, source / HISTORY_PATH) as (connection, history):
         if connection is not None:
             (verdict,) = connection.execute("PRAGMA integrity_check(1)").fetchone()
             if verdict != "ok":

@@ -24,10 +24,10 @@ from raftbook.history.messages import (
     Synced,
     Witness,
 )
-from raftbook.history.process import FILE_NAME
 from raftbook.history.questions import Candles, Find, FindCandles, FindChecksum, FindExtent, FindItems, Items, Page
 from raftbook.history.store import Store, compress
 from raftbook.vocabulary.event_bytes import encode_event
+from raftbook.vocabulary.file_names import HISTORY_NAME
 from raftbook.vocabulary.types import DAY_NS
 from tests.history.played import START_NS, Played
 from tests.history.process_ends import digest_at, history, told_of
@@ -161,7 +161,7 @@ def test_a_gap_is_asked_for_until_it_is_filled_and_nothing_counts_twice(tmp_path
             refuse(node, missing)
         supply_until_filled(node, peer)
         assert_same(node, peer)
-    assert sorted(path.name for path in tmp_path.glob("[ch]*")) == [FILE_NAME]
+    assert sorted(path.name for path in tmp_path.glob("[ch]*")) == [HISTORY_NAME]
 
 
 def test_two_nodes_that_each_have_a_part_of_a_gap_fill_it(tmp_path, played, peer):
@@ -193,7 +193,7 @@ def test_what_came_of_a_gap_is_kept_if_the_other_node_stops(tmp_path, played, pe
 
 
 def test_a_node_with_a_gap_gives_others_only_what_it_has_whole(tmp_path, played):
-    with contextlib.closing(written(tmp_path / FILE_NAME, played, 100)) as store:
+    with contextlib.closing(written(tmp_path / HISTORY_NAME, played, 100)) as store:
         store.skip(200, [*map(encode_event, played.trades)])
         take_in(store, 201, played.told[201])
         pages = [answered(store, FindItems(after, 300)) for after in (0, 100, 200)]
@@ -203,10 +203,10 @@ def test_a_node_with_a_gap_gives_others_only_what_it_has_whole(tmp_path, played)
 
 def test_what_an_earlier_release_has_skipped_is_a_gap(tmp_path, played, peer):
     """It has also taken trades in twice."""
-    with contextlib.closing(written(tmp_path / FILE_NAME, played, 100)) as store:
+    with contextlib.closing(written(tmp_path / HISTORY_NAME, played, 100)) as store:
         twice = [encode_event(trade) for trade in played.trades if trade.log_index <= 200]
         store.add_page(200, twice, may_have_gaps=True)
-    with contextlib.closing(sqlite3.connect(tmp_path / FILE_NAME, isolation_level=None)) as earlier:
+    with contextlib.closing(sqlite3.connect(tmp_path / HISTORY_NAME, isolation_level=None)) as earlier:
         earlier.execute("UPDATE state SET complete_from = 201")
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))
@@ -240,7 +240,7 @@ def test_a_file_that_is_ahead_tells_only_what_the_log_has(tmp_path, played, proo
 
 def test_a_file_is_left_alone_while_the_node_has_not_applied_its_log(tmp_path, played, peer):
     """It has no mark, so the witnesses of the state alone would confirm too little."""
-    written(tmp_path / FILE_NAME, played, played.index).close()
+    written(tmp_path / HISTORY_NAME, played, played.index).close()
     first = played.trades[0]
     with history(tmp_path) as node:
         found = node.hear(Found)
@@ -255,7 +255,7 @@ def test_a_file_is_left_alone_while_the_node_has_not_applied_its_log(tmp_path, p
 
 
 def test_another_node_confirms_a_file_that_ends_before_the_snapshot(tmp_path, played, peer):
-    written(tmp_path / FILE_NAME, played, 200).close()
+    written(tmp_path / HISTORY_NAME, played, 200).close()
     with history(tmp_path) as node:
         node.told(played.index, played.index)
         node.say(Evidence(node.hear(Found), [(played.index, b"?")], [], is_final=True))
@@ -267,7 +267,7 @@ def test_another_node_confirms_a_file_that_ends_before_the_snapshot(tmp_path, pl
 
 
 def test_the_file_of_another_log_is_set_aside(tmp_path, played, peer):
-    written(tmp_path / FILE_NAME, Played(seed=4, entries=200, step_ns=7_000_000_001), 200).close()
+    written(tmp_path / HISTORY_NAME, Played(seed=4, entries=200, step_ns=7_000_000_001), 200).close()
     witnesses = [Witness(trade.timestamp, encode_event(trade)) for trade in reversed(played.trades)]
     with history(tmp_path) as node:
         node.told(played.index, played.index)
@@ -312,9 +312,9 @@ def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy
 
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
 def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
-    written(tmp_path / FILE_NAME, busy, busy.index).close()
+    written(tmp_path / HISTORY_NAME, busy, busy.index).close()
     if is_of_earlier_release:
-        with contextlib.closing(sqlite3.connect(tmp_path / FILE_NAME)) as file:
+        with contextlib.closing(sqlite3.connect(tmp_path / HISTORY_NAME)) as file:
             file.executescript("PRAGMA auto_vacuum=NONE; DROP TABLE extent; DROP TABLE marks; VACUUM")
     most_bytes = size_of(tmp_path) // 2
     with history(tmp_path, most_bytes=most_bytes) as node:

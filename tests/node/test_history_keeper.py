@@ -14,12 +14,12 @@ import pytest
 
 from raftbook.errors import NotReadyError
 from raftbook.history.messages import Settings
-from raftbook.history.process import FILE_NAME
 from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.node.service import NodeService
 from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.file_names import HISTORY_NAME
 from raftbook.vocabulary.types import DAY_NS
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.single_node import single_node
@@ -81,7 +81,7 @@ async def test_without_its_file_the_history_says_from_where_on_it_is_complete(tm
         await trade(service, 1, 5)
         await fills(service)
         index = service.state.index
-    (path,) = tmp_path.rglob(FILE_NAME)
+    (path,) = tmp_path.rglob(HISTORY_NAME)
     if harm == "deleted":
         path.unlink()
     else:
@@ -106,7 +106,7 @@ async def test_a_process_that_starts_again_sees_what_its_file_lacks(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 5)
         await fills(service)
-        (path,) = tmp_path.rglob(FILE_NAME)
+        (path,) = tmp_path.rglob(HISTORY_NAME)
         path.unlink()
         os.kill(service.history._process.pid, signal.SIGKILL)
         page = await fills(service)
@@ -116,7 +116,7 @@ async def test_a_process_that_starts_again_sees_what_its_file_lacks(tmp_path):
 async def test_orders_are_executed_while_another_program_has_locked_the_file(tmp_path):
     async with market(tmp_path) as service:
         await fills(service)
-        (path,) = tmp_path.rglob(FILE_NAME)
+        (path,) = tmp_path.rglob(HISTORY_NAME)
         with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as other:
             other.execute("BEGIN IMMEDIATE")
             await trade(service, 1, 3)
@@ -166,7 +166,7 @@ async def test_the_history_of_another_log_is_not_taken_for_its_own(tmp_path):
     async with market(tmp_path / "two") as service:
         await trade(service, 1, 1)
         await fills(service)
-    (foreign,), (own,) = (tuple((tmp_path / name).rglob(FILE_NAME)) for name in ("one", "two"))
+    (foreign,), (own,) = (tuple((tmp_path / name).rglob(HISTORY_NAME)) for name in ("one", "two"))
     foreign.rename(own)
     async with market(tmp_path / "two") as service:
         assert len((await fills(service)).answers) == 2
@@ -195,7 +195,7 @@ async def life(folder: Path, first: int, *, trades: bool = True) -> None:
 
 
 def take_history(source: Path, target: Path) -> None:
-    (old,), (new,) = (tuple(folder.rglob(FILE_NAME)) for folder in (target, source))
+    (old,), (new,) = (tuple(folder.rglob(HISTORY_NAME)) for folder in (target, source))
     shutil.copy(new, old)
 
 

@@ -13,10 +13,11 @@ from raftbook.node.repair import set_aside, vote_alone
 from raftbook.node.restore import Backup, restore_for_practice, restore_same_cluster
 from raftbook.node.runner import run
 from raftbook.offline import StoredNode, entry_to_json, node_to_json
-from raftbook.offline.backup import HISTORY_NAME, create_backup
+from raftbook.offline.backup import create_backup
 from raftbook.replication.binding import encode_cluster_id
 from raftbook.replication.messages import Binding
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
+from raftbook.vocabulary.file_names import HISTORY_PATH
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.offline.written_node import ACME, N1, WrittenNode, fingerprint, write_history
 
@@ -56,7 +57,7 @@ def test_every_node_gets_the_same_log_and_the_same_new_id(backup, tmp_path):
             state = stored.replay().finish()
             logs.append((stored.binding, list(stored.entries())))
         assert (state.chain_digest.hex(), state.voters) == (backup.manifest.checked.digest, ("n1", "n2", "n3"))
-        assert (tmp_path / node_id / HISTORY_NAME).read_bytes() == (backup.folder / HISTORY_NAME).read_bytes()
+        assert (tmp_path / node_id / HISTORY_PATH).read_bytes() == (backup.folder / HISTORY_PATH).read_bytes()
     assert logs[0] == logs[1]
     assert fingerprint(backup.folder) == before
 
@@ -106,7 +107,7 @@ def test_a_configuration_of_another_cluster_is_refused(backup, tmp_path, config,
 
 
 def test_a_changed_backup_is_refused(backup):
-    (backup.folder / HISTORY_NAME).unlink()
+    (backup.folder / HISTORY_PATH).unlink()
     with pytest.raises(DamagedLogError, match="is missing"):
         Backup.open(backup.folder)
 

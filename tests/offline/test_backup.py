@@ -11,10 +11,9 @@ from contextlib import closing
 import pytest
 
 from raftbook.errors import DamagedLogError, DataFolderError, RaftbookError, StateDivergedError, StorageFullError
-from raftbook.member.storage_folder import EVIDENCE_NAME
-from raftbook.node.known_nodes import FILE_NAME as NODES_NAME
 from raftbook.offline import StoredNode, backup
-from raftbook.offline.backup import HISTORY_NAME, CheckedHistory, create_backup, verify_backup
+from raftbook.offline.backup import CheckedHistory, create_backup, verify_backup
+from raftbook.vocabulary.file_names import EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.vocabulary.types import Side
 from tests.offline.written_node import ACME, N1, WrittenNode, order, write_history
 from tests.support.single_node import single_node
@@ -64,7 +63,7 @@ def test_it_is_a_private_copy_with_a_manifest(node, target):
     assert (checked.cluster, checked.node, checked.log_index, checked.digest) == (*N1, 21, node.digests[21])
     assert (checked.snapshot_index, checked.history) == (11, CheckedHistory(0, 15, has_gap=False))
     of_log = {path.name for path in node.folder.glob("*-*")}
-    assert set(manifest.files) == {*of_log, NODES_NAME, HISTORY_NAME}
+    assert set(manifest.files) == {*of_log, NODES_NAME, HISTORY_PATH}
     assert verify_backup(target) == manifest
     modes = {(path.is_dir(), stat.S_IMODE(path.stat().st_mode)) for path in (target, *target.rglob("*"))}
     assert modes == {(True, 0o700), (False, 0o600)}
@@ -110,10 +109,10 @@ def test_a_snapshot_that_comes_meanwhile_leaves_no_gap(node, target, monkeypatch
 
 def spoil_index(node):
     """Only SQLite's own check finds this."""
-    with closing(sqlite3.connect(node.folder / HISTORY_NAME)) as history:
+    with closing(sqlite3.connect(node.folder / HISTORY_PATH)) as history:
         (page,) = history.execute("SELECT rootpage FROM sqlite_master WHERE name = 'blocks'").fetchone()
         (page_bytes,) = history.execute("PRAGMA page_size").fetchone()
-    flip(node.folder / HISTORY_NAME, (page - 1) * page_bytes)
+    flip(node.folder / HISTORY_PATH, (page - 1) * page_bytes)
 
 
 @pytest.mark.parametrize(
@@ -122,7 +121,7 @@ def spoil_index(node):
         (lambda node: (node.folder / EVIDENCE_NAME).touch(), StateDivergedError, "differed from"),
         (lambda node: flip(node.path("log", 0), 300), DamagedLogError, "is damaged.*n1/log-"),
         (lambda node: flip(node.path("snapshot"), -9), DamagedLogError, "is damaged.*n1/snapshot-"),
-        (lambda node: flip(node.folder / HISTORY_NAME, 0), DamagedLogError, "n1/history/history.sqlite is damaged"),
+        (lambda node: flip(node.folder / HISTORY_PATH, 0), DamagedLogError, "n1/history/history.sqlite is damaged"),
         (spoil_index, DamagedLogError, "n1/history/history.sqlite is damaged"),
         (lambda node: write_history(node, 22, "00"), DataFolderError, "has entry 22, but the log ends with entry 21"),
         (lambda node: write_history(node, 16, "00"), DamagedLogError, "belongs to another log"),
@@ -168,7 +167,7 @@ def test_until_the_end_it_counts_as_unfinished(node, target, monkeypatch):
 @pytest.mark.parametrize("has_history", [True, False])
 def test_a_full_disk_is_named(node, tmp_path, has_history):
     if not has_history:
-        (node.folder / HISTORY_NAME).unlink()
+        (node.folder / HISTORY_PATH).unlink()
     with small_file_system(tmp_path / "small", 8_192):
         with pytest.raises(StorageFullError, match="has no room for the backup"):
             create_backup(node.folder, tmp_path / "small", *N1)
@@ -184,9 +183,9 @@ def change_manifest(target, change):
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [
-        (lambda target: flip(target / HISTORY_NAME, -1), "history.sqlite has changed"),
+        (lambda target: flip(target / HISTORY_PATH, -1), "history.sqlite has changed"),
         (lambda target: max(target.glob("log-*")).unlink(), "is missing"),
-        (lambda target: (target / f"{HISTORY_NAME}-wal").touch(), "was added"),
+        (lambda target: (target / f"{HISTORY_PATH}-wal").touch(), "was added"),
         (lambda target: (target / "backup.json").unlink(), "is not a backup"),
         (lambda target: (target / "backup.json").write_text("{"), "backup.json is damaged"),
         (lambda target: change_manifest(target, lambda found: found.pop("files")), "backup.json is damaged"),
