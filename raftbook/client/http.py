@@ -15,7 +15,7 @@ from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, is_h
 from raftbook.client.reasons import reason_of
 from raftbook.client.tables import Table
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
-from raftbook.security.signing import CLUSTER_ID_HEADER
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
 
 if TYPE_CHECKING:
     import ssl
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from raftbook.client.authentication import Authenticator
     from raftbook.client.stream_connection import StreamConnection
 
-CLUSTER_HEADER: Final = "Raftbook-Cluster"
 COMPLETE_HEADER: Final = "Raftbook-Complete-From"
 
 

@@ -43,10 +43,8 @@ from raftbook.gateway.stream_commands import PATH as STREAM_PATH
 from raftbook.gateway.stream_session import StreamServer
 from raftbook.node.config import SecurityConfig
 from raftbook.node.service import NodeService
-from raftbook.security.signing import CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
 
-CLUSTER_HEADER: Final = "Raftbook-Cluster"
-"""The cluster's name, percent-encoded. A client repeats it, so that any other cluster refuses the request."""
 _ABOUT_THE_NODE: Final = ("/healthz", "/readyz", "/v1/node")
 
 

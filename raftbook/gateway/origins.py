@@ -24,6 +24,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from raftbook.errors import ProblemError
 from raftbook.gateway.responses import problem_response
 from raftbook.node.config import is_loopback
+from raftbook.security.signing import CLUSTER_ID_HEADER, KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 
 _LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost", "[::1]")
 _PAGE_SCHEMES: Final = {"http": "http", "https": "https", "ws": "http", "wss": "https"}
@@ -35,8 +36,8 @@ _READING_METHODS: Final = frozenset({"GET", "HEAD"})
 _PREFLIGHT_HEADERS: Final = {
     "Access-Control-Allow-Methods": "GET, HEAD, POST, PATCH, DELETE",
     "Access-Control-Allow-Headers": (
-        "Authorization, Content-Type, Raftbook-Key, Raftbook-Timestamp, Raftbook-Nonce, Raftbook-Signature, "
-        "Raftbook-Cluster-Id"
+        f"Authorization, Content-Type, {KEY_HEADER}, {TIMESTAMP_HEADER}, {NONCE_HEADER}, {SIGNATURE_HEADER}, "
+        f"{CLUSTER_ID_HEADER}"
     ),
     "Access-Control-Max-Age": "600",
     "Vary": "Origin",
