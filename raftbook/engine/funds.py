@@ -23,7 +23,14 @@ from raftbook.vocabulary.codes import (
 from raftbook.vocabulary.commands import Deposit, Transfer, Withdraw
 from raftbook.vocabulary.records import AssetRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
-from raftbook.vocabulary.types import MAX_INTEGER, TRANSFERS_KEPT_NS, Number, Reason, TransferType
+from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    TRANSFER_LIMIT_LEVEL,
+    TRANSFERS_KEPT_NS,
+    Number,
+    Reason,
+    TransferType,
+)
 
 if TYPE_CHECKING:
     from raftbook.engine.state import State
@@ -60,7 +67,7 @@ def transfer(state: State, command: MoneyCommand) -> None:
     answer = AnsweredTransfer(
         account, command.reference, _TYPES[type(command)], command.asset, amount, to_account, journal.time
     )
-    if state.feature_level < 4:
+    if state.feature_level < TRANSFER_LIMIT_LEVEL:
         state.funds.forget_old(account, journal.time, state.registry.closed.kept)
     answered = state.funds.transfers.get(account)
     known = None if answered is None else answered.get(command.reference)

@@ -38,7 +38,17 @@ from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.records import AccountRecord
 from raftbook.vocabulary.turns import let_others_run
-from raftbook.vocabulary.types import ALL_ACCOUNTS, DAY_NS, MAX_INTEGER, MOST_NODES, MOST_VOTERS, Reason, Side
+from raftbook.vocabulary.types import (
+    ALL_ACCOUNTS,
+    DAY_NS,
+    MAX_INTEGER,
+    MOST_NODES,
+    MOST_VOTERS,
+    SPENT_INVITATIONS_LEVEL,
+    TRANSFER_LIMIT_LEVEL,
+    Reason,
+    Side,
+)
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -504,7 +514,9 @@ def _check_nodes(state: State) -> None:
         removed_at = state.journal.log_index if node.removed_at is None else node.removed_at
         _require(node.added_at <= removed_at <= state.journal.log_index, f"{name}: was added, then removed, by the log")
     old = state.old_invitations
-    _require(state.feature_level > 3 or not old, "there are old invitations from feature level 4 on")
+    _require(
+        state.feature_level >= SPENT_INVITATIONS_LEVEL or not old, "there are old invitations from feature level 4 on"
+    )
     _require(len(old) <= state.registry.closed.kept, "a bounded number of old invitations")
     _require(not any(node.invitation in old for node in nodes.values()), "no known node has an old invitation")
     times = [*old.values(), state.journal.time]
@@ -514,7 +526,10 @@ def _check_nodes(state: State) -> None:
 def _check_transfers(state: State) -> None:
     """Their number is not checked: there may have been more than the limit when the level was raised."""
     transfers, queue = state.funds.transfers, state.funds.queue
-    _require((queue is not None) is (state.feature_level > 3), "transfers share a queue from feature level 4 on")
+    _require(
+        (queue is not None) is (state.feature_level >= TRANSFER_LIMIT_LEVEL),
+        "transfers share a queue from feature level 4 on",
+    )
     if queue is None:
         return
     _require(all(transfers.values()), "an account is listed only while it has references")

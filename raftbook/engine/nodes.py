@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.vocabulary.codes import NODE_ADDED, NODE_PROMOTED, NODE_REMOVED
 from raftbook.vocabulary.records import NodeRecord
-from raftbook.vocabulary.types import INVITATIONS_KEPT_NS, MOST_NODES, MOST_VOTERS, Reason
+from raftbook.vocabulary.types import (
+    INVITATIONS_KEPT_NS,
+    MOST_NODES,
+    MOST_VOTERS,
+    SPENT_INVITATIONS_LEVEL,
+    Reason,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -43,7 +49,7 @@ def add_node(state: State, command: AddNode) -> None:
             Reason.NODE_EXISTS,
             "this invitation has added another node; create one with `raftbook cluster token`",
         )
-    elif invitation is not None and state.feature_level > 3 and state.is_spent(invitation):
+    elif invitation is not None and state.feature_level >= SPENT_INVITATIONS_LEVEL and state.is_spent(invitation):
         state.refuse(Reason.NODE_EXISTS, _SPENT)
     elif node.is_voter and _voter_count(others) == MOST_VOTERS:
         state.refuse(Reason.TOO_MANY_VOTERS, _TOO_MANY_VOTERS)
@@ -68,7 +74,7 @@ def _add(state: State, node: NodeRecord, replaced: NodeRecord | None) -> None:
 
 def _remember_invitation(state: State, invitation: str | None) -> bool:
     """Keeps the invitation of a record that is dropped. Returns False if there is no room for it."""
-    if invitation is None or state.feature_level < 4:
+    if invitation is None or state.feature_level < SPENT_INVITATIONS_LEVEL:
         return True
     old = state.old_invitations
     if len(old) >= state.registry.closed.kept:

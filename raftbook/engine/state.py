@@ -20,7 +20,13 @@ from raftbook.engine.request import Request
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
-from raftbook.vocabulary.types import MAX_INTEGER, TRANSFERS_KEPT_NS, Number, Role
+from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    TRANSFER_LIMIT_LEVEL,
+    TRANSFERS_KEPT_NS,
+    Number,
+    Role,
+)
 
 if TYPE_CHECKING:
     from raftbook.engine.order import Order
@@ -200,7 +206,7 @@ class State:
         self.request.feature_level = level
         if level > 1:
             self.registry.closed.share()
-        if level > 3:
+        if level >= TRANSFER_LIMIT_LEVEL:
             self.funds.share(self.journal.time, self.registry.closed.kept)
 
     def is_spent(self, invitation: str) -> bool:

@@ -71,6 +71,12 @@ MOST_VOTERS: Final = 9
 NEWEST_LEVEL: Final = 4
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
 
+TRANSFER_LIMIT_LEVEL: Final = 4
+"""From this feature level on, all accounts share one limit on the references of transfers that are remembered."""
+
+SPENT_INVITATIONS_LEVEL: Final = 4
+"""From this feature level on, an invitation stays used after its node was removed."""
+
 PERCENT_DECIMALS: Final = 2
 """Decimals of a percentage: `price_band` and `market_protection` are integers in hundredths of a percent."""
 
