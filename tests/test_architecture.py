@@ -76,7 +76,7 @@ MAY_IMPORT = {
     ),
     BINANCE: ("raftbook.gateway", "raftbook.node.service", "raftbook.node.config", FEED, HISTORY, SECURITY, *CORE),
     CLIENT: (
-        *(ENGINE, JSON_FORMAT, MARKET_DATA, SIGNING),
+        *(ENGINE, JSON_FORMAT, MARKET_DATA, SIGNING, "raftbook.history.extent"),
         *("raftbook.security.join_tokens", "raftbook.security.redaction", "raftbook.security.tls"),
     ),
     SHARD_MAP: ("raftbook.gateway.query", "raftbook.gateway.submissions", JSON_FORMAT, ENGINE),

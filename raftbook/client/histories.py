@@ -11,6 +11,7 @@ import msgspec
 
 from raftbook.client.http import COMPLETE_HEADER
 from raftbook.errors import ProblemError, UnreachableError
+from raftbook.history.extent import Span, without
 from raftbook.vocabulary.types import MAX_INTEGER
 
 if TYPE_CHECKING:
@@ -56,11 +57,10 @@ class NodeHistory(NamedTuple):
 
 
 def _without(parts: Iterable[Indexes], taken: Iterable[Indexes]) -> list[Indexes]:
-    rest = [*parts]
-    for begin, end in taken:
-        sides = (side for first, last in rest for side in ((first, min(last, begin - 1)), (max(first, end + 1), last)))
-        rest = [(first, last) for first, last in sides if first <= last]
-    return rest
+    rest = tuple(Span(first - 1, last) for first, last in parts)
+    for first, last in taken:
+        rest = without(rest, Span(first - 1, last))
+    return [(span.after + 1, span.up_to) for span in rest]
 
 
 def unfinished(histories: Sequence[NodeHistory]) -> tuple[str, ...]:

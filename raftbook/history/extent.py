@@ -16,6 +16,7 @@ class Span(NamedTuple):
 
 
 def without(spans: Iterable[Span], taken: Span) -> tuple[Span, ...]:
+    """The parts of `spans` that lie outside `taken`."""
     parts = (
         part
         for span in spans
