@@ -65,7 +65,7 @@ def backup(
     }
     document = {**found, **msgspec.to_builtins(checked), "size_bytes": size_bytes}
     print_result(document, output, lambda _: facts(f"the backup in {folder} is checked", rows))
-    if checked.history is None or checked.history.has_gap:
+    if checked.history is None or checked.history.gaps:
         tell(f"the backup's history is incomplete, as that of {node_id} is; back up another node, or try again later")
 
 
@@ -199,7 +199,6 @@ def _history_text(checked: Checked) -> str:
     history = checked.history
     if history is None:
         return "none: the node has no history"
-    begin = "" if history.complete_from <= 1 else f" from entry {history.complete_from}"
-    if history.has_gap:
-        return f"entries {history.last_index + 1} to {checked.snapshot_index} are missing; before that, complete{begin}"
-    return f"complete{begin}"
+    if history.gaps:
+        return f"entries {' and '.join(f'{first} to {last}' for first, last in history.gaps)} are missing"
+    return "complete" if history.complete_from <= 1 else f"complete from entry {history.complete_from}"

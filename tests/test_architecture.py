@@ -84,7 +84,7 @@ MAY_IMPORT = {
         *("raftbook.gateway", NODE, LISTENING, SIGNING, "raftbook.security.tls"),
         *(FEED, CLIENT, *CORE),
     ),
-    OFFLINE: (REPLICATION, *CORE),
+    OFFLINE: (HISTORY, REPLICATION, *CORE),
     "raftbook.simulation": (HISTORY, MEMBER, REPLICATION, CLIENT, *CORE),
     STOCK_NODE: (),
     "raftbook_bench": ("cli", NODE, HISTORY, "raftbook.simulation", OFFLINE, CLIENT, *CORE),

@@ -104,13 +104,21 @@ def refusing_damage() -> Iterator[None]:
 
 
 def read_extent(connection: sqlite3.Connection) -> Extent:
-    index, complete_from = connection.execute("SELECT last_index, complete_from FROM state").fetchone()
-    (raw,) = connection.execute("SELECT extent FROM extent").fetchone()
-    written = msgspec.msgpack.decode(raw, type=Extent)
+    """Which log indexes the history covers. It also reads the file of an earlier release, which has no `extent`."""
+    index, complete_from = connection.execute("SELECT last_index, complete_from FROM state").fetchone() or (0, 0)
+    has_table = connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'extent'").fetchone()
+    row = has_table and connection.execute("SELECT extent FROM extent").fetchone()
+    written = msgspec.msgpack.decode(row[0], type=Extent) if row else Extent()
     if written.complete_from == complete_from:
         return Extent(index, written.removed_up_to, written.gaps)
     # An earlier release has skipped or removed something. It does not say what, so all before it counts as a gap.
     return Extent(index, 0, (Span(0, complete_from - 1),)).removed(written.removed_up_to)
+
+
+def read_digest(connection: sqlite3.Connection) -> bytes:
+    """The digest chain at the end of the history. Empty if it is not known."""
+    (digest,) = connection.execute("SELECT digest FROM state").fetchone() or (b"",)
+    return bytes(digest)
 
 
 class _State(NamedTuple):

@@ -26,6 +26,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftbook.errors import DamagedLogError, DataFolderError, StateDivergedError, StorageError, StorageFullError
+from raftbook.history.extent import Extent
+from raftbook.history.store import read_digest, read_extent
 from raftbook.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.offline.stored_node import StoredNode
 from raftbook.replication.disk import ReadableDisk, sync_bytes, sync_names
@@ -41,14 +43,16 @@ _OTHER_NODE: Final = "back up another node"
 
 
 class CheckedHistory(msgspec.Struct, frozen=True):
-    """The history has all from log index `complete_from` to `last_index`. A node adds later entries from its log.
+    """The history ends at `last_index`. A node adds later entries from its log.
 
-    With `has_gap`, it ends before the newest snapshot. A node starts there, so it lacks the entries in between.
+    `gaps` has the first and the last log index of each missing part. If the history ends before the newest snapshot,
+    the entries in between are a gap too, since a node starts from that snapshot. From `complete_from` on, nothing is
+    missing; it is 0 if nothing is missing at all.
     """
 
     complete_from: int
     last_index: int
-    has_gap: bool
+    gaps: tuple[tuple[int, int], ...]
 
 
 class Checked(msgspec.Struct, frozen=True):
@@ -83,8 +87,7 @@ class Manifest(msgspec.Struct, frozen=True):
 
 
 class _HistoryState(NamedTuple):
-    last_index: int
-    complete_from: int
+    extent: Extent
     digest: bytes
 
 
@@ -201,7 +204,7 @@ def _one_moment(folder: Path) -> Iterator[tuple[StoredNode, sqlite3.Connection |
             history, state = opened.enter_context(_history_at(path, path))
             node = opened.enter_context(StoredNode.open(folder))
             _refuse_damaged(node, folder)
-            if state is None or _snapshot_index(node) <= state.last_index <= node.end_index or not attempts_left:
+            if state is None or _snapshot_index(node) <= state.extent.index <= node.end_index or not attempts_left:
                 yield node, history
                 return
         time.sleep(_PAUSE_S)
@@ -278,20 +281,22 @@ def _check(copy: Path, source: Path) -> Checked:
         _refuse_damaged(node, source)  # The replay may have skipped a snapshot.
         state, checked = replay.state, None
         if history is not None:
-            if history.last_index > replay.end_index:
+            if history.extent.index > replay.end_index:
                 raise DataFolderError(
-                    f"the history in {source} has entry {history.last_index}, but the log ends with entry "
+                    f"the history in {source} has entry {history.extent.index}, but the log ends with entry "
                     f"{replay.end_index}; start the node and let it catch up, or {_OTHER_NODE}"
                 )
             entries = iter(replay)
-            while state.index < history.last_index:
+            while state.index < history.extent.index:
                 next(entries)
-            if state.index == history.last_index and history.digest not in (b"", state.chain_digest):
+            if state.index == history.extent.index and history.digest not in (b"", state.chain_digest):
                 raise DamagedLogError(
                     f"the history in {source} belongs to another log; start the node, which builds it anew, or "
                     f"{_OTHER_NODE}"
                 )
-            checked = CheckedHistory(history.complete_from, history.last_index, history.last_index < snapshot_index)
+            extent = history.extent.skipped(max(history.extent.index, snapshot_index))
+            gaps = tuple((gap.after + 1, gap.up_to) for gap in extent.gaps)
+            checked = CheckedHistory(extent.complete_from, history.extent.index, gaps)
         digest = replay.finish().chain_digest.hex()
         cluster_id = state.cluster_id if node.binding is None else node.binding.cluster_id
         return Checked(*node.identity, state.index, digest, snapshot_index, checked, cluster_id)
@@ -306,11 +311,10 @@ def _history_at(path: Path, source: Path) -> Iterator[tuple[sqlite3.Connection |
     try:
         with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None)) as history:
             history.execute("BEGIN")
-            row = history.execute("SELECT last_index, complete_from, digest FROM state").fetchone()
-            yield history, _HistoryState(*row or (0, 0, b""))
+            yield history, _HistoryState(read_extent(history), read_digest(history))
     except sqlite3.OperationalError as error:
         raise StorageError(f"cannot read {source}: {error}; check your permissions, and try again") from error
-    except sqlite3.DatabaseError as error:
+    except (sqlite3.DatabaseError, msgspec.DecodeError) as error:
         raise DamagedLogError(f"{source} is damaged ({error}); {_OTHER_NODE}") from error
 
 

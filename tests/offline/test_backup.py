@@ -11,6 +11,7 @@ from contextlib import closing
 import pytest
 
 from raftbook.errors import DamagedLogError, DataFolderError, RaftbookError, StateDivergedError, StorageFullError
+from raftbook.history.store import Store
 from raftbook.offline import StoredNode, backup
 from raftbook.offline.backup import CheckedHistory, create_backup, verify_backup
 from raftbook.vocabulary.file_names import EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
@@ -61,7 +62,7 @@ def test_it_is_a_private_copy_with_a_manifest(node, target):
     manifest = create_backup(node.folder, target, *N1)
     checked = manifest.checked
     assert (checked.cluster, checked.node, checked.log_index, checked.digest) == (*N1, 21, node.digests[21])
-    assert (checked.snapshot_index, checked.history) == (11, CheckedHistory(0, 15, has_gap=False))
+    assert (checked.snapshot_index, checked.history) == (11, CheckedHistory(0, 15, gaps=()))
     of_log = {path.name for path in node.folder.glob("*-*")}
     assert set(manifest.files) == {*of_log, NODES_NAME, HISTORY_PATH}
     assert verify_backup(target) == manifest
@@ -104,7 +105,22 @@ def test_what_the_history_takes_in_meanwhile_is_not_copied(node, target, monkeyp
 def test_a_snapshot_that_comes_meanwhile_leaves_no_gap(node, target, monkeypatch):
     after_opening(monkeypatch, lambda: (write_history(node, 21), node.snapshot()))
     checked = create_backup(node.folder, target, *N1).checked
-    assert (checked.snapshot_index, checked.history) == (21, CheckedHistory(0, 21, has_gap=False))
+    assert (checked.snapshot_index, checked.history) == (21, CheckedHistory(0, 21, gaps=()))
+
+
+def test_a_gap_within_the_history_is_named(node, target):
+    with closing(Store(node.folder / HISTORY_PATH, is_durable=False)) as store:
+        store.skip(18)
+    write_history(node, 21)
+    manifest = create_backup(node.folder, target, *N1)
+    assert manifest.checked.history == CheckedHistory(19, 21, gaps=((16, 18),))
+    assert verify_backup(target) == manifest
+
+
+def test_the_history_of_an_earlier_release_is_copied(node, target):
+    with closing(sqlite3.connect(node.folder / HISTORY_PATH)) as history:
+        history.executescript("DROP TABLE extent; DROP TABLE marks")
+    assert create_backup(node.folder, target, *N1).checked.history == CheckedHistory(0, 15, gaps=())
 
 
 def spoil_index(node):
