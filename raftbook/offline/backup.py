@@ -97,7 +97,7 @@ def create_backup(folder: Path, target: Path, cluster: str, node_id: str) -> Man
     If it fails, it removes what it has written.
 
     Raises:
-        DataFolderError: `target` is not empty, or `folder` is not that of this node.
+        DataFolderError: `target` is not empty, `folder` is not that of this node, or the node has not caught up.
         StateDivergedError, DamagedLogError, SnapshotError: the node's files are not fit for a backup.
         StorageError: a disk refuses. StorageFullError if the one of `target` is full.
     """
@@ -187,6 +187,12 @@ def _copy(folder: Path, target: Path, cluster: str, node_id: str) -> None:
             raise DataFolderError(
                 f"{folder} belongs to {node.identity.node_id} of cluster {node.identity.cluster}, not to {node_id} of "
                 f"{cluster}; check --config, --id and --data-dir"
+            )
+        if not node.is_voter:
+            raise DataFolderError(
+                f"{node_id} is not known to have caught up with its cluster, so its log may lack accepted orders; "
+                f"{_OTHER_NODE}, or try again when {node_id} has caught up. An observer counts as caught up only after "
+                "the cluster has executed a command since it joined"
             )
         if history is not None:
             _copy_history(history, folder / HISTORY_PATH, target / HISTORY_PATH)

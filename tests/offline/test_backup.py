@@ -138,6 +138,7 @@ def spoil_index(node):
         (lambda node: flip(node.path("log", 0), 300), DamagedLogError, "is damaged.*n1/log-"),
         (lambda node: flip(node.path("snapshot"), -9), DamagedLogError, "is damaged.*n1/snapshot-"),
         (lambda node: flip(node.folder / HISTORY_PATH, 0), DamagedLogError, "n1/history/history.sqlite is damaged"),
+        (lambda node: (node.log.record_voter(False), node.flush()), DataFolderError, "caught up.*back up another node"),
         (spoil_index, DamagedLogError, "n1/history/history.sqlite is damaged"),
         (lambda node: write_history(node, 22, "00"), DataFolderError, "has entry 22, but the log ends with entry 21"),
         (lambda node: write_history(node, 16, "00"), DamagedLogError, "belongs to another log"),
