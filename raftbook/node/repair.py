@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from random import SystemRandom
@@ -21,15 +20,14 @@ from raftbook.errors import (
 )
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node.config import Address, Config
+from raftbook.node.inquiries import ask_nodes, may_have_log
 from raftbook.node.known_nodes import KeptNodes, founders_of, known_nodes
 from raftbook.offline.node_folder import refuse_backup
 from raftbook.replication.binding import new_cluster_id, why_apart
 from raftbook.replication.disk import FileDisk
-from raftbook.replication.inquiry import Greeting, inquire
-from raftbook.replication.log_segments import Identity
+from raftbook.replication.inquiry import Greeting
 from raftbook.replication.membership import is_majority
 from raftbook.replication.messages import Binding, ClusterNotice
-from raftbook.security.tls import NodeTls
 from raftbook.vocabulary.records import NodeRecord
 
 
@@ -47,18 +45,20 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     folder = config.node_folder(node_id, data_dir)
     refuse_backup(folder)
     founder_count = 0 if config.node(node_id).joins else len(config.founders)
+    restore = f"`raftbook restore BACKUP --same-cluster --config FILE --id {node_id}`"
     if founder_count == 1:
         raise ConfigError(
-            f"{node_id} is the only node in its configuration, so there is no peer to rebuild it from. Restore "
-            f"{folder} from a backup, or move it away to start with an empty exchange; if other nodes have joined the "
-            f"cluster, move it away and run `raftbook node join URL --id {node_id}` with the URL of one of them"
+            f"{node_id} is the only node in its configuration, so there is no peer to rebuild it from. Move {folder} "
+            f"away. If other nodes have joined the cluster, run `raftbook node join URL --id {node_id}` with the URL "
+            f"of one of them. If not, go back to a backup with {restore}, or start {node_id} with an empty exchange"
         )
     if founder_count == 2:
         # A learner has no vote, so nobody could be elected, and nothing be committed that makes it a voter again.
         raise ConfigError(
-            f"cluster {config.cluster.name} has only two nodes: an empty node has no vote, and the other one "
-            f"alone is no majority, so neither could go on; restore {folder} from a backup, or move it away, let the "
-            f"other node go on alone with `raftbook node recover`, and run `raftbook node join URL --id {node_id}`"
+            f"cluster {config.cluster.name} has only two nodes: an empty node has no vote, and the other one alone is "
+            f"no majority, so neither could go on. Move {folder} away, let the other node go on alone with `raftbook "
+            f"node recover`, and run `raftbook node join URL --id {node_id}`. If the other node's files are lost too, "
+            f"stop it, move both folders away, and restore both nodes from one backup, this one with {restore}"
         )
     if not folder.is_dir():
         raise DataFolderError(
@@ -129,54 +129,55 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
 def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder) -> None:
     table = KeptNodes.read(storage.disk).newest(storage.state)
     voters = storage.journal.newest_list.voters or founders_of(config, table)
-    running = running_members(config, node_id, table, storage.binding)
+    greetings = _ask_members(config, node_id, table, storage.binding)
+    running = {peer for peer, _ in greetings}
     # The log may be too old to know who votes now.
     for electorate in (voters, tuple(record.node_id for record in table.values() if record.is_voter)):
         if any(node in electorate for node in running) and is_majority(electorate, {*running, node_id}):
-            where = " and ".join(f"{node} at {host}:{port}" for node, (host, port) in running.items())
             raise MajorityNeededError(
-                f"the cluster has not lost its majority, since these nodes answer and have their logs: {where}. So "
-                f"nothing was changed. Start {node_id} as it is. If the logs of the others are of no use, stop them "
-                "first. To practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
+                f"{_why_not_lost(node_id, greetings)}. If the logs of the others are of no use, stop them first. To "
+                "practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
             )
 
 
-def running_members(
+def _why_not_lost(node_id: str, greetings: Mapping[tuple[str, Address], Greeting]) -> str:
+    """Names the nodes that answer, and says what is known about them."""
+    members: list[str] = []
+    refusing: list[str] = []
+    for (peer, (host, port)), greeting in greetings.items():
+        (refusing if greeting.hello is None else members).append(f"{peer} at {host}:{port}")
+    have_logs = f"nodes answer and have their logs: {' and '.join(members)}"
+    if not refusing:
+        return (
+            f"the cluster has not lost its majority, since these {have_logs}. So nothing was changed. Start {node_id} "
+            "as it is"
+        )
+    return (
+        "the cluster may still have its majority, so nothing was changed. "
+        + (f"These {have_logs}. " if members else "")
+        + "Nodes at these addresses refuse to say whether they have a log, and may belong to another cluster: "
+        f"{' and '.join(refusing)}. If they belong to this one, start {node_id} as it is"
+    )
+
+
+def _ask_members(
     config: Config, node_id: str, table: Mapping[str, NodeRecord], binding: Binding | None
-) -> dict[str, Address]:
-    """The other nodes that answer, have a log, and may belong to the cluster of `binding`. Takes a few seconds.
+) -> dict[tuple[str, Address], Greeting]:
+    """The answers of the other nodes that may have a log of the cluster of `binding`. Takes a few seconds.
 
     They are asked at their addresses in `table` and in the configuration. Raises CertificateError without TLS files.
     """
     peers = known_nodes(config, node_id, table, binding).peers
     greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
 
-    def is_member(peer: str, greeting: Greeting) -> bool:
+    def may_be_member(peer: str, greeting: Greeting) -> bool:
         if greeting.hello is None:
             return True
         is_apart = why_apart(node_id, ClusterNotice(binding), peer, greeting.notice) is not None
         return greeting.hello.node_id == peer and not is_apart
 
-    return dict(place for place, greeting in greetings.items() if has_log(greeting) and is_member(place[0], greeting))
-
-
-def has_log(greeting: Greeting) -> bool:
-    """A node that refuses to tell may have one. A node may know its id from its configuration alone."""
-    if greeting.hello is None:
-        return True
-    return not greeting.hello.fresh and (greeting.notice.binding is None or greeting.notice.commit_index > 0)
-
-
-def ask_nodes(
-    config: Config, node_id: str, places: Iterable[tuple[str, Address]]
-) -> dict[tuple[str, Address], Greeting]:
-    """Asks each node at its address, in the name of `node_id`. Leaves out those that do not answer."""
-    files = config.security.tls_files(node_id)
-    tls = None
-    if files is not None:
-        own = NodeTls.load(files, node_id, hosts=[], require_client_certificates=False, now=datetime.now(UTC))
-        tls = own.dialling_peers
-    asker, asked = Identity(config.cluster.name, node_id), list(dict.fromkeys(places))
-    with ThreadPoolExecutor(max(1, len(asked))) as pool:
-        greetings = pool.map(lambda place: inquire(asker, place[0], place[1], tls), asked)
-        return {place: greeting for place, greeting in zip(asked, greetings, strict=True) if greeting is not None}
+    return {
+        place: greeting
+        for place, greeting in greetings.items()
+        if may_have_log(greeting) and may_be_member(place[0], greeting)
+    }

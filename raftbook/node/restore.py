@@ -19,8 +19,8 @@ from raftbook.errors import ConfigError, DataFolderError, MajorityNeededError, S
 from raftbook.member.member import CONFIGURATION_ORIGIN
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node.config import Address, Config, NodeConfig, parse_address
+from raftbook.node.inquiries import ask_nodes, may_have_log
 from raftbook.node.known_nodes import KeptNodes, founders_of
-from raftbook.node.repair import ask_nodes, has_log
 from raftbook.offline.backup import Manifest, verify_backup
 from raftbook.offline.node_folder import RESTORING_NAME, refuse_backup
 from raftbook.offline.stored_node import StoredNode
@@ -169,7 +169,7 @@ def _has_gone_on(backup: Backup, config: Config, node_id: str, restored: Restore
         if binding is not None and binding.cluster_id == restored.cluster_id:
             has_gone_on |= greeting.notice.commit_index > backup.state.index + 1
         # An observer refuses to talk to another observer, in the restored cluster too.
-        elif has_log(greeting) and (greeting.hello is not None or peer in (node_id, *restored.voters)):
+        elif may_have_log(greeting) and (greeting.hello is not None or peer in (node_id, *restored.voters)):
             others.append(f"{peer} at {host}:{port}")
     if others:
         raise MajorityNeededError(

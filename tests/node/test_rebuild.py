@@ -56,7 +56,7 @@ def test_a_node_without_files_needs_no_rebuild(tmp_path):
 def test_the_only_node_has_nobody_to_come_back_from(tmp_path):
     folder = tmp_path / "n1"
     folder.mkdir()
-    with pytest.raises(ConfigError, match=r"Restore .* from a backup.*`raftbook node join URL --id n1`"):
+    with pytest.raises(ConfigError, match=r"Move .* away.*`raftbook node join URL --id n1`.*`raftbook restore BACKUP"):
         set_aside(load_config("single", {}), "n1", tmp_path, NOW)
     assert folder.is_dir()
 

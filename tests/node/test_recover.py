@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
-from raftbook.errors import DamagedLogError, DataFolderError
+from raftbook.errors import DamagedLogError, DataFolderError, MajorityNeededError
 from raftbook.node.config_file import load_config
 from raftbook.node.repair import vote_alone
 from raftbook.offline import StoredNode
 from raftbook.replication.messages import Binding
 from tests.offline.written_node import ACME, WrittenNode
+from tests.support.single_node import single_node
 
 THREE = load_config("local-3", {})
 THREE = replace(THREE, nodes=tuple(replace(node, peer_address="127.0.0.1:1") for node in THREE.nodes))
@@ -60,6 +63,18 @@ def test_a_node_that_has_not_caught_up_is_refused(node, tmp_path):
     node.close()
     with pytest.raises(DataFolderError, match="n1 was still catching up"):
         vote_alone(THREE, "n1", tmp_path, accept_loss=True)
+    assert lists_of_voters(node) == []
+
+
+async def test_a_node_that_refuses_the_inquiry_is_not_said_to_have_a_log(node, tmp_path):
+    node.close()
+    async with single_node(tmp_path / "other") as of_another_name:
+        address = of_another_name.config.nodes[0].peer_address
+        n1, n2, n3 = THREE.nodes
+        config = replace(THREE, nodes=(n1, replace(n2, peer_address=address), n3))
+        with pytest.raises(MajorityNeededError, match=f"may belong to another cluster: n2 at {address}") as refused:
+            await asyncio.to_thread(vote_alone, config, "n1", tmp_path, accept_loss=True)
+    assert "have their logs" not in str(refused.value)
     assert lists_of_voters(node) == []
 
 
