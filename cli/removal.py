@@ -36,17 +36,21 @@ async def why_history_is_needed(client: RaftbookClient, cluster: Json, node_id: 
 
 
 def refusal(leaving: NodeHistory, others: Sequence[NodeHistory]) -> str:
-    """Pure."""
+    """The message that refuses to remove a node, if a part of the history would be lost with it. Otherwise empty."""
     lost = lost_with(leaving, others)
     if not lost:
         return ""
     parts = " and ".join(f"from {first:,} " + ("on" if last == MAX_INTEGER else f"to {last:,}") for first, last in lost)
     node_id, silent = leaving.node_id, [other.node_id for other in others if other.problem is not None]
+    if leaving.state == "unknown":
+        advice = f"{node_id} does not answer. Start it if it is down, wait"
+    else:
+        advice = f"Keep {node_id} running"
     return (
         f"{node_id} was not removed: it {'is' if leaving.problem is None else 'may be'} the only node that has the "
         f"history of the log indexes {parts}"
         + (f" (the history of {', '.join(silent)} does not answer yet)" if silent else "")
-        + f". Keep {node_id} running until `raftbook verify` exits with 0, and run this again. To give up this part of "
+        + f". {advice} until `raftbook verify` exits with 0, and run this again. To give up this part of "
         "the history, add --accept-history-loss"
     )
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raftbook.client.client import RaftbookClient
 
 Indexes = tuple[int, int]
-"""The first and the last of some log indexes."""
+"""A range of log indexes: the first and the last."""
 
 _CHECKSUM_WAIT_S: Final = 60.0
 _NOT_FOUND: Final = 404
@@ -42,7 +42,7 @@ class NodeHistory(NamedTuple):
 
     @property
     def parts(self) -> list[tuple[int, int]]:
-        """What it is known to have. The last part has no end, since the node follows the log."""
+        """The ranges that the history is known to cover. The last one has no end, since the node follows the log."""
         if self.state not in ("ready", "older_release"):
             return []
         return _without([(max(1, self.kept_from), MAX_INTEGER)], self.gaps)
@@ -64,7 +64,7 @@ def _without(parts: Iterable[Indexes], taken: Iterable[Indexes]) -> list[Indexes
 
 
 def unfinished(histories: Sequence[NodeHistory]) -> tuple[str, ...]:
-    """The nodes whose history does not answer, or has a gap of which another node has a part. Pure."""
+    """The nodes whose history does not answer, or has a gap that another node can fill at least in part. Pure."""
     parts = [part for history in histories for part in history.parts]
     return tuple(
         history.node_id
@@ -74,9 +74,10 @@ def unfinished(histories: Sequence[NodeHistory]) -> tuple[str, ...]:
 
 
 def lost_with(leaving: NodeHistory, others: Sequence[NodeHistory]) -> list[Indexes]:
-    """What the cluster loses with the history of a node. If that does not answer, what it may lose. Pure.
+    """The ranges that only the history of `leaving` has. If it does not answer, those that no other one has. Pure.
 
-    Limits remove the beginning at each node at another moment. That is no loss, unless this node still has everything.
+    Each node removes old entries at its own pace. So what the limits of another node have removed does not count as
+    lost, unless `leaving` has the whole history.
     """
     parts = leaving.parts if leaving.problem is None else [(1, MAX_INTEGER)]
     kept = [part for other in others for part in other.parts]
@@ -86,7 +87,7 @@ def lost_with(leaving: NodeHistory, others: Sequence[NodeHistory]) -> list[Index
 
 
 def shared_parts(histories: Sequence[NodeHistory], index: int) -> list[tuple[Indexes, list[str]]]:
-    """The parts of the log up to `index` that several nodes can compare, each with these nodes. Pure."""
+    """The ranges up to `index` that at least two histories cover, each with the ids of their nodes. Pure."""
     parts = [(one.node_id, part) for one in histories if one.state == "ready" for part in one.parts]
     edges = sorted({min(edge, index + 1) for _, (first, last) in parts for edge in (first, last + 1)})
     found = [
@@ -114,7 +115,7 @@ class _History(msgspec.Struct):
 
 
 async def ask_histories(nodes: Mapping[str, RaftbookClient], *, at_least: int, wait_s: float) -> list[NodeHistory]:
-    """`nodes` has a client for each node alone. Each gets `wait_s` to bring its history up to log index `at_least`."""
+    """Asks each node through its own client. Its history has `wait_s` to reach log index `at_least`."""
     parameters = {"at_least": str(at_least), "wait_s": str(wait_s)}
 
     async def ask(node_id: str, node: RaftbookClient) -> NodeHistory:
@@ -141,7 +142,7 @@ async def ask_histories(nodes: Mapping[str, RaftbookClient], *, at_least: int, w
 
 
 async def ask_checksums(nodes: Mapping[str, RaftbookClient], part: Indexes) -> list[dict[str, Checksum]]:
-    """The checksums of `part` by node, for one piece after the other. Each node reads all of it from its disk.
+    """For each piece of `part`, the checksums by node. Each node reads the whole part from its disk.
 
     Raises the errors of a read.
     """

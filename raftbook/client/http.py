@@ -67,7 +67,7 @@ class HttpExchange:
         self.streams: set[StreamConnection] = set()
         """The open WebSockets."""
         self._cluster: dict[str, str] = {}
-        """The headers with the first name and id of a cluster that were seen. Any other cluster refuses them."""
+        """Headers with the name and id of the first cluster that answered. Any other cluster refuses them."""
         self._logins: dict[str, dict[str, str]] = {}
         """URL -> the header with the login for the proxy before the node, if there is one."""
         self._http = httpx.AsyncClient(
@@ -161,11 +161,11 @@ class HttpExchange:
 
     @property
     def cluster_id(self) -> str | None:
-        """The id of the only cluster that this client talks to. None until a node has told one."""
+        """The id of the only cluster that this client talks to. None until a node has sent one."""
         return self._cluster.get(CLUSTER_ID_HEADER)
 
     def pin_cluster(self, headers: Mapping[str, str]) -> None:
-        """Takes the headers of an answer, and keeps the name and the id of the first cluster."""
+        """Keeps the cluster's name and id from the headers of an answer, unless they are known already."""
         name = headers.get(CLUSTER_HEADER)
         if name is not None and self._cluster.setdefault(CLUSTER_HEADER, name) == name and CLUSTER_ID_HEADER in headers:
             self._cluster.setdefault(CLUSTER_ID_HEADER, headers[CLUSTER_ID_HEADER])

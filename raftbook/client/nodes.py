@@ -84,7 +84,7 @@ def another_may_serve(error: RaftbookError) -> bool:
 
 
 def is_wrong_cluster(error: RaftbookError) -> bool:
-    """If `failure_of_all` returns such an error, no node of the client's own cluster answers."""
+    """Whether a node of another cluster has answered. From `failure_of_all`, it means that no other node has."""
     return isinstance(error, ProblemError) and error.status == 421
 
 
@@ -113,7 +113,10 @@ def may_have_been_taken(problem: ProblemError) -> bool:
 
 
 def failure_of_all(failures: Sequence[RaftbookError]) -> RaftbookError:
-    """One error for the failures of all nodes. An answer is preferred, above all one of the own cluster."""
+    """One error for the failures of all nodes.
+
+    It prefers an answer from the client's own cluster, then one from another cluster, then "unreachable".
+    """
     assert failures, "at least one node was asked"
     reasons: dict[str, str] = {}
     latest_first = reversed(failures)

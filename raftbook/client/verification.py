@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raftbook.client.client import RaftbookClient
 
 HISTORY_WAIT_S: Final = 10.0
-"""For histories that are catching up."""
+"""How long `verify` waits for histories that are catching up."""
 _LOOK_AGAIN_S: Final = 0.2
 
 
@@ -91,7 +91,7 @@ class _Node(msgspec.Struct):
 
 
 def clients_of(client: RaftbookClient, nodes: Iterable[Mapping[str, Any]]) -> dict[str, RaftbookClient]:
-    """A client for each of these nodes of `client.cluster()` alone, by id."""
+    """By node id, a client that talks only to that node. `nodes` are from `client.cluster()`."""
     scheme = client.url.partition("://")[0]
     return {node["id"]: client.at(f"{scheme}://{node['api_address']}") for node in nodes}
 
@@ -116,7 +116,7 @@ async def verify(client: RaftbookClient) -> Verification:
 async def _compare_histories(
     nodes: Mapping[str, RaftbookClient], index: int
 ) -> tuple[tuple[NodeHistory, ...], tuple[str, ...]]:
-    """What they cover, and the nodes whose content differs."""
+    """Returns what each history covers, and the ids of the nodes whose history differs."""
     give_up_at = time.monotonic() + HISTORY_WAIT_S
     histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
     while unfinished(histories) and time.monotonic() < give_up_at:

@@ -110,7 +110,7 @@ def make_app(service: NodeService, *, server: Callable[[], ServerFigures] = Serv
 
 
 def _check_cluster_id(service: NodeService, expected_id: str, path: str) -> None:
-    """A node that knows no id may belong to any cluster. So it tells such a client only how it is."""
+    """A node that knows no id may belong to any cluster. So it answers only health and status requests."""
     cluster_id, expected_id = service.cluster_id, expected_id[:64]
     if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):
         return

@@ -9,7 +9,7 @@ come from another cluster. Two things show that it is right up to a log index:
   from the trades and transfers in its state, and from the histories of other nodes.
 
 What follows the newest mark or witness is dropped. If the log reaches back to that point, nothing that is right gets
-lost, because the node tells it again.
+lost, because the node sends it again.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Doubt:
             self._is_refuted = not is_held and place_of(items[0]).log_index >= store.extent.complete_from
 
     def supplied(self, store: Store, items: list[bytes]) -> None:
-        """Another node has these items where the file has its last ones."""
+        """Compare the file with another node's items at the log index where the file's items end."""
         self._has_asked_peers = True
         self._is_held(store, map(_witness, items[:1]))
 
@@ -62,7 +62,7 @@ class Doubt:
         return index > 0
 
     def verdict(self, store: Store, *, is_awaited: bool) -> int | Missing | None:
-        """The log index up to which the file is to be kept; or what to ask other nodes; or None, to wait for the log.
+        """Returns the log index up to which to keep the file, a request to other nodes, or None to wait for the log.
 
         Waiting is cheaper than taking the log in again. So a file that is ahead is cut only if an answer `is_awaited`.
         """

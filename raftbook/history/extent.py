@@ -52,7 +52,7 @@ class Extent(Struct, frozen=True, array_like=True):
         return Span(begin, self.index)
 
     def skipped(self, index: int) -> Extent:
-        """With a gap from its end up to `index`."""
+        """Returns the extent with a gap from its end up to `index`."""
         if index == self.index:
             return self
         if self.gaps and self.gaps[-1].up_to == self.index:
@@ -60,7 +60,7 @@ class Extent(Struct, frozen=True, array_like=True):
         return Extent(index, self.removed_up_to, (*self.gaps, Span(self.index, index)))
 
     def removed(self, index: int) -> Extent:
-        """Without what came up to `index`."""
+        """Returns the extent without the entries up to `index`."""
         return Extent(self.index, max(self.removed_up_to, index), without(self.gaps, Span(0, index)))
 
     def ending_at(self, index: int) -> Extent:

@@ -13,7 +13,7 @@ _MOST_WRITE_AHEAD_BYTES: Final = 256 << 20
 _WRITE_AHEAD_SHARE: Final = 4
 """The write-ahead file gets at most a quarter of the room."""
 _SPARE_PAGES: Final = 256
-"""So much of the file is free for what comes, if the disk has no room."""
+"""If the disk is full, this many pages of the file are kept free for new items."""
 _PAGES_AT_ONCE: Final = 256
 
 
@@ -37,11 +37,11 @@ class Limits:
             self._keep_from = time - self._settings.keep_days * DAY_NS
 
     def has_room(self, size_bytes: int = 0) -> bool:
-        """Whether the disk has room for so much more."""
+        """Whether the disk has room for `size_bytes` more."""
         return shutil.disk_usage(self._settings.folder).free >= self._settings.room_bytes + size_bytes
 
     def needs_copy(self, store: Store) -> bool:
-        """Whether the file is too large, and only a copy of it can be smaller."""
+        """Whether the file is too large and cannot shrink in place, so that it must be copied."""
         return not store.can_shrink and store.size_bytes() <= self.database_bytes < store.file_bytes()
 
     def is_full(self, store: Store) -> bool:

@@ -1,4 +1,4 @@
-"""Fills a gap that the history has gone on without.
+"""Fills a gap in the middle of a history.
 
 Blocks and candles can only grow at their end. So the history is copied into a second file, with the items of another
 node in place of the gap. The first file answers questions meanwhile, and is replaced when the copy has caught up.

@@ -69,7 +69,7 @@ class Sync(Struct, frozen=True, array_like=True, tag=3):
 
 
 class Supply(Struct, frozen=True, array_like=True, tag=4):
-    """What there is of what is `missing`."""
+    """The items that the node has found for the request `missing`."""
 
     missing: Missing
     items: Items
@@ -89,7 +89,7 @@ class Witness(NamedTuple):
 
 
 class Evidence(Struct, frozen=True, array_like=True, tag=6):
-    """What the node knows of its log, as it has not confirmed the file that was `Found`.
+    """What the node knows of its log. It sends this if it cannot confirm the file that was `Found`.
 
     `beginnings` are the log index and the digest of each state that it has started from or got as a snapshot. It tells
     all that follows the last one. `witnesses` are from its state, the newest first. If it `is_final`, no `Confirmed`
@@ -154,7 +154,7 @@ class Missing(Struct, frozen=True, array_like=True, tag=3):
 
 
 class Notice(Struct, frozen=True, array_like=True, tag=7):
-    """Something has happened that the node's log should tell."""
+    """A warning for the node to log."""
 
     event: str
     details: dict[str, int | str]

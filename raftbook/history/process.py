@@ -70,11 +70,11 @@ _TURN_S: Final = 0.02
 _GIVE_UP_S: Final = 60.0
 """Nobody waits so long for an answer."""
 _AWAIT_LOG_S: Final = 1.0
-"""So long a question waits for the log to reach the end of the file. Then the file is cut back to the log."""
+"""How long a question waits for the log to reach the end of the file. Then the file is cut back to the log."""
 _ASK_AGAIN_S: Final = 2.0
-"""Between two questions to other nodes about gaps."""
+"""The pause between two requests to other nodes for a gap."""
 _MEND_AGAIN_S: Final = 60.0
-"""After a copy that has failed, or filled nothing."""
+"""The pause after a copy that has failed or has filled no gap."""
 _MOST_SEARCHES: Final = 64
 """At a time, since each takes up to 2 MB for its connection. Further questions wait."""
 _NICENESS: Final = 10
@@ -110,7 +110,7 @@ class HistoryProcess:
         self._missing: Missing | None = None
         """What other nodes are asked for."""
         self._later = Spool(settings.folder)
-        """What was told while the history could not go on."""
+        """Entries that came from the node while the history was held up."""
         self._mending: Mending | None = None
         self._mends_at = 0.0
         self._gaps_asked = 0
@@ -256,7 +256,7 @@ class HistoryProcess:
         _delete(self._path)
 
     def _settle(self, store: Store, doubt: Doubt) -> bool:
-        """Drop what the log does not confirm, if it is time for that. Returns whether it was."""
+        """Drop what the log does not confirm. Returns False if it must wait for more evidence."""
         now = time.monotonic()
         while self._asked and now > self._asked[0].at + _GIVE_UP_S:
             self._asked.popleft()
@@ -284,7 +284,7 @@ class HistoryProcess:
         return True
 
     def _go_on(self, store: Store) -> None:
-        """The file is right. If it lacks something that the node will not tell again, other nodes are asked."""
+        """Accept the file as confirmed. Ask other nodes for entries that this node will not send again."""
         self._doubt = self._missing = None
         if store.index < self._told_index and not self._later:
             self._miss(store, self._told_index)
@@ -352,7 +352,7 @@ class HistoryProcess:
         self._send(missing)
 
     def _miss(self, store: Store, up_to: int) -> None:
-        """Wait for what other nodes have up to there."""
+        """Ask other nodes for the entries up to `up_to`, and wait for them."""
         self._ask_for(Missing(store.index, up_to, len(store.begun)))
 
     def _take_supply(self, store: Store, missing: Missing, items: Items) -> None:
@@ -484,7 +484,7 @@ def _size_of(path: Path | str) -> int:
 
 
 def _delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
-    """A database, with the files that SQLite keeps beside it."""
+    """Delete a database and the files that SQLite keeps beside it."""
     for ending in endings:
         path.with_name(path.name + ending).unlink(missing_ok=True)
 

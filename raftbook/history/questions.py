@@ -179,7 +179,7 @@ class Items(Struct, frozen=True, array_like=True):
 class Checksum(Struct, frozen=True, array_like=True):
     """The CRC-32 of the items up to log index `through`. It does not depend on how they are packed.
 
-    It ends where the history has a gap. If that is at once, `through` is the `after` of the question.
+    It ends at the first gap. If the range begins in a gap, `through` is the `after` of the question.
     """
 
     through: int
@@ -549,7 +549,7 @@ def _index_of(item: bytes) -> int:
 
 
 def page_of_items(connection: Connection, after: int, up_to: int, offset: int) -> Steps[tuple[int, list[bytes]]]:
-    """The log index through which the page goes, and its items: as FindItems and Items say, but with gaps."""
+    """Returns the last complete log index of a page, and its items. Unlike FindItems, it reads across gaps."""
     found: list[bytes] = []
     for items in _pieces_after(connection, after):
         end = bisect_right(items, up_to, key=_index_of)

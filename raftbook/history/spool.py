@@ -7,7 +7,7 @@ from collections import deque
 
 
 class Spool:
-    """A queue. Its file has no name, so it goes with the process."""
+    """A queue. Its file has no name, so it is deleted when the process ends."""
 
     def __init__(self, folder: str) -> None:
         self._file = tempfile.TemporaryFile(buffering=0, dir=folder)  # noqa: SIM115 (it is open as long as the process runs)

@@ -287,7 +287,7 @@ class Store:
         return {**dict(self._connection.execute("SELECT * FROM marks")), self.index: self.digest}
 
     def succeed(self, other: Store, extent: Extent) -> None:
-        """Go on where `other` ends, since this is a copy of it that has `extent`."""
+        """Take over the state and marks of `other`. This store is a copy of it, and covers `extent`."""
         with self._changing(other._state._replace(extent=extent)) as connection:
             marks = [mark for mark in other.marks().items() if mark[1]]
             connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks)
@@ -371,7 +371,7 @@ class Store:
         self._add_fresh(items)
 
     def _symbols(self) -> Iterator[str]:
-        """Those that have candles."""
+        """The symbols that have candles."""
         symbol, sql = "", "SELECT min(symbol) FROM candles WHERE symbol > ?"
         while (symbol := self._connection.execute(sql, (symbol,)).fetchone()[0]) is not None:
             yield symbol
@@ -379,7 +379,7 @@ class Store:
     # Single items.
 
     def last_place(self) -> Place | None:
-        """That of the newest item. None if there are no items."""
+        """The place of the newest item. None if there are no items."""
         row = self._connection.execute("SELECT items, item_count FROM fresh ORDER BY number DESC LIMIT 1").fetchone()
         if row is not None:
             return place_of(split_events(*row)[-1])
@@ -416,7 +416,7 @@ class Store:
         self.begun = []
 
     def _count_candles_again(self, since: int) -> None:
-        """The blocks from `since` on are gone. That minute is made from blocks, its hour from minutes, and so on."""
+        """Rebuild the candles that contain `since`: the minute from blocks, the hour from minutes, and so on."""
         connection, minute = self._connection, since - since % MINUTE_NS
         symbols = [*self._symbols()]
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
@@ -506,7 +506,7 @@ class Store:
         return self._figure("auto_vacuum") == _INCREMENTAL
 
     def shrink(self, pages: int) -> None:
-        """Give so many spare pages back to the disk. The file gets shorter with the next checkpoint."""
+        """Give up to `pages` spare pages back to the disk. The file gets shorter with the next checkpoint."""
         self._connection.executescript(f"PRAGMA incremental_vacuum({pages})")
 
     def checkpoint(self) -> None:

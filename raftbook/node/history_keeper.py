@@ -238,7 +238,7 @@ class HistoryKeeper:
         return now - self._snapshot_waits[1] > _SNAPSHOT_WAITS_S
 
     def supply(self, missing: Missing, items: Items) -> None:
-        """What there is of what is missing."""
+        """Give the process the items that were found for its request `missing`."""
         self._write(frame(Supply(missing, items)))
 
     # The process.

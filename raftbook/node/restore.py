@@ -76,7 +76,7 @@ def restore_same_cluster(backup: Backup, config: Config, node_id: str, data_dir:
     Raises:
         ConfigError: the configuration or the node does not belong to the cluster of the backup.
         DataFolderError: the folder of the node has files.
-        MajorityNeededError: a node answers that has another log than the restored one.
+        MajorityNeededError: a node answers that was not restored from this backup.
         StorageError: a disk refuses.
     """
     folder = config.node_folder(node_id, data_dir)
@@ -104,7 +104,7 @@ def restore_for_practice(backup: Backup, config: Config, node_id: str) -> Restor
 
 
 def _leave_alone(backup: Backup, node: NodeConfig) -> bytes:
-    """Applies an entry to `backup.state` after which `node` is the only one, and returns it."""
+    """Makes an entry that removes all nodes except `node`, applies it to `backup.state`, and returns it."""
     state = backup.state
     others = sorted((other for other in backup.members.values() if other.node_id != node.id), key=lambda n: n.is_voter)
     removals = [RemoveNode(other.node_id) for other in others]
@@ -155,7 +155,9 @@ def _check_folder(backup: Backup, folder: Path) -> None:
 
 
 def _has_gone_on(backup: Backup, config: Config, node_id: str, restored: Restored) -> bool:
-    """Whether the restored cluster runs, and has committed more. This node may have helped, and forgotten it.
+    """Whether the restored cluster runs already, and has committed new entries.
+
+    This node may have confirmed some of them before it lost its disk. So it must catch up before it votes.
 
     Raises MajorityNeededError if a node with another log answers. This node's own addresses are asked too.
     """
@@ -181,7 +183,7 @@ def _has_gone_on(backup: Backup, config: Config, node_id: str, restored: Restore
 
 
 def _write(backup: Backup, folder: Path, node_id: str, restored: Restored, *, entry: bytes | None) -> None:
-    """`entry` comes after the log of the backup."""
+    """Writes the node's folder from the backup, and appends `entry` to its log."""
     identity = Identity(backup.manifest.checked.cluster, node_id)
     with closing(FileDisk(folder)) as disk, StoredNode.open(backup.folder) as source:
         disk.lock()
@@ -210,7 +212,7 @@ def _write(backup: Backup, folder: Path, node_id: str, restored: Restored, *, en
 
 
 def _copy(source: Path, target: Path) -> None:
-    """The copy is private, and on the disk when this returns."""
+    """Copies a file and syncs the copy. Only its owner can read it."""
     with closing(FileDisk(target.parent)) as disk:
         disk.create(target.name)
         try:

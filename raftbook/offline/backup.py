@@ -4,7 +4,7 @@ A backup has the log segments, snapshots, `nodes.json` and `history/` of the nod
 manifest is created first, empty and as `backup.unfinished`. It gets its content and its name last. So a folder with
 `backup.json` is a whole backup, also after a crash.
 
-**One moment.** A read transaction holds the history still, and then the files of the log are opened (node_folder.py).
+**One moment.** A read transaction fixes the state of the history. Then the log is opened (node_folder.py).
 The history gets only entries of the log, and a snapshot waits for the history. So the history nearly always ends
 between the newest snapshot and the end of the log. If it does not, both are opened again.
 """
@@ -56,10 +56,10 @@ class CheckedHistory(msgspec.Struct, frozen=True):
 
 
 class Checked(msgspec.Struct, frozen=True):
-    """What a replay has found. `digest` is that of the chain at `log_index`. `snapshot_index` is 0 without a snapshot.
+    """The result of replaying a backup. `digest` is that of the chain at `log_index`.
 
-    The log does not say whether its last entries are committed. `history` is None if the node has none, and
-    `cluster_id` if it knows none.
+    The log does not say whether its last entries are committed. `snapshot_index` is 0 without a snapshot. `history` is
+    None if the node has none, and `cluster_id` if it knows none.
     """
 
     cluster: str
@@ -169,7 +169,7 @@ def _claimed(target: Path) -> Iterator[None]:
             _sync_folder(folder)
         yield
     except BaseException:
-        with suppress(OSError):  # The first error says more.
+        with suppress(OSError):  # Report the original error, not one from cleaning up.
             (target / MANIFEST_NAME).unlink(missing_ok=True)
             for path in sorted(target.iterdir(), key=lambda path: path.name == UNFINISHED_NAME):
                 shutil.rmtree(path) if path.is_dir() else path.unlink()
@@ -203,7 +203,7 @@ def _copy(folder: Path, target: Path, cluster: str, node_id: str) -> None:
 
 @contextmanager
 def _one_moment(folder: Path) -> Iterator[tuple[StoredNode, sqlite3.Connection | None]]:
-    """The log and the history, which do not change any more. They fit each other, unless the node's own do not."""
+    """Opens the log and the history as they are at one moment. Tries again if the history ends outside the log."""
     path = folder / HISTORY_PATH
     for attempts_left in reversed(range(_ATTEMPTS)):
         with ExitStack() as opened:
@@ -282,7 +282,7 @@ def _check(copy: Path, source: Path) -> Checked:
     with StoredNode.open(copy) as node:
         node.verify_snapshots()
         _refuse_damaged(node, source)
-        assert node.identity is not None, "only a damaged log has none"
+        assert node.identity is not None, "only a damaged log has no identity"
         replay, snapshot_index = node.replay(), _snapshot_index(node)
         _refuse_damaged(node, source)  # The replay may have skipped a snapshot.
         state, checked = replay.state, None
@@ -310,7 +310,7 @@ def _check(copy: Path, source: Path) -> Checked:
 
 @contextmanager
 def _history_at(path: Path, source: Path) -> Iterator[tuple[sqlite3.Connection | None, _HistoryState | None]]:
-    """A read transaction and how far the history is in it. Both are None without a file. Errors name `source`."""
+    """Yields a read transaction and the state of the history. Both are None without a file. Errors name `source`."""
     if not path.exists():
         yield None, None
         return
@@ -343,7 +343,7 @@ def _refuse_diverged(folder: Path) -> None:
 
 
 def _checksums(backup: Path) -> dict[str, Checksum]:
-    """Of all files but the manifest."""
+    """The checksums of all files except the manifest."""
     found = {}
     for path in sorted(backup.rglob("*")):
         name = path.relative_to(backup).as_posix()

@@ -54,6 +54,7 @@ async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on
     refused = await remove()
     assert refused.exit_code == ExitCode.FAILED
     assert "--accept-history-loss" in refused.stderr
+    assert "n2 does not answer. Start it" in " ".join(refused.stderr.split())
     assert service.state.exchange.nodes["n2"].removed_at is None
     assert (await remove("--accept-history-loss")).exit_code == 0
     assert service.state.exchange.nodes["n2"].removed_at is not None
