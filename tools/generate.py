@@ -108,8 +108,8 @@ def _hint(hint: Any) -> str:
         return known[0] if known else _hint(arguments[0])
     if get_origin(hint) is Literal:
         return "bool" if arguments == (True,) else f"Literal{list(arguments)}"
-    if get_origin(hint) is list:
-        return f"list[{_hint(arguments[0])}]"
+    if (container := get_origin(hint)) in (list, dict):
+        return f"{container.__name__}[{', '.join(map(_hint, arguments))}]"
     if arguments:
         if set(get_args(answers.AnyEvent)) <= set(arguments):
             return "Event"

@@ -414,7 +414,7 @@ class Cluster(TypedDict):
     feature_level: NotRequired[int]
     voters: NotRequired[list[str]]
     next_vote: NotRequired[str]
-    kept_out: NotRequired[str]
+    kept_out: NotRequired[dict[str, str]]
     nodes: list[ClusterNode]
 
 
@@ -431,7 +431,7 @@ class Node(TypedDict):
     node_id: str
     cluster: str
     cluster_id: NotRequired[str | None]
-    kept_out: NotRequired[str]
+    kept_out: NotRequired[dict[str, str]]
     role: Literal["leader", "candidate", "follower", "learner", "observer"]
     leader: str | None
     term: int
