@@ -125,8 +125,10 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
 def _why_no_leader(cluster: Json) -> str:
     voters = [node for node in cluster["nodes"] if node.get("is_voter", True)]
     learners = [node["id"] for node in voters if node["role"] == "learner"]
-    if 2 * len(learners) < len(voters):
+    if 2 * sum(node["reachable"] and node["id"] not in learners for node in voters) > len(voters):
         return "there is no leader; an election is under way, so try again in a second"
+    if 2 * len(learners) < len(voters):
+        return "there is no leader, since the nodes that can vote are no majority; start those that are unreachable"
     if not any(node["commit_index"] for node in cluster["nodes"]):
         return "there is no leader; a new cluster is founded within seconds, unless [cluster] id is set"
     return (

@@ -137,7 +137,7 @@ def rebuild(
     Nothing is deleted. The node runs inside this command until it has caught up, then stops. Without a majority of its
     peers it stops as well, and is rebuilt when you start it while they run.
     """
-    from raftbook.node.repair import set_aside
+    from raftbook.node.repair import count_voters, set_aside
     from raftbook.node.runner import require_assertions
 
     require_assertions()
@@ -145,7 +145,7 @@ def rebuild(
     aside = set_aside(loaded, node_id, data_dir)
     again = start_command(config, node_id, data_dir)
     tell(f"{node_id}: moved its files to {aside}")
-    rejoined_at = _rejoin(loaded, node_id, data_dir, timeout_s) if rejoin else None
+    rejoined_at = _rejoin(loaded, node_id, data_dir, count_voters(loaded, aside), timeout_s) if rejoin else None
     if rejoined_at is not None:
         told = f"{node_id} is rebuilt, with the state at index {rejoined_at}. Start it:\n  {again}"
     else:
@@ -169,11 +169,11 @@ def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
     return Rejoin(voters, timeout_s=timeout_s, tell=lambda step: tell(f"{node_id}: {step}"))
 
 
-def _rejoin(config: Config, node_id: str, data_dir: Path | None, timeout_s: float) -> int | None:
+def _rejoin(config: Config, node_id: str, data_dir: Path | None, voters: int, timeout_s: float) -> int | None:
     """Runs the node until it has caught up. Returns the index of its state, or None if it was stopped before."""
     from raftbook.node.runner import run
 
-    way_back = _way_back(node_id, voters=len(config.founders), timeout_s=timeout_s)
+    way_back = _way_back(node_id, voters=voters, timeout_s=timeout_s)
     run(config, node_id, data_dir, until=lambda service: way_back.watch(service, time.monotonic()))
     if way_back.is_done:
         return way_back.applied_index

@@ -20,7 +20,14 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from raftbook.errors import BusyError, MajorityNeededError, NodeRemovedError, NotEnabledError, StateDivergedError
+from raftbook.errors import (
+    BusyError,
+    LogConflictError,
+    MajorityNeededError,
+    NodeRemovedError,
+    NotEnabledError,
+    StateDivergedError,
+)
 from raftbook.intake import Intake, IntakeLimits
 from raftbook.member.clocks import Clocks
 from raftbook.member.cluster_identity import ClusterIdentity
@@ -180,7 +187,7 @@ class Member:
             wal=folder.wal,
             snapshots=folder.snapshots,
             is_voter=folder.is_voter,
-            may_found=self.identity.is_fresh,
+            may_found=self.identity.is_fresh and not folder.is_rebuilt,
             transport=transport,
             replica=wrap_replica(self._replica),
             clock=clock,
@@ -424,6 +431,14 @@ class Member:
         nodes = self.state.exchange.nodes
         if len(self.raft.voters) == 1 and self.raft.ready_to_propose and nodes and peer not in nodes:
             raise log_conflict(f"{self._node_id} has the only vote, but has never heard of {peer}, which has a log")
+
+    def halts(self, error: Exception) -> None:
+        """Writes down a reason that a restart must not undo. Raises StorageError if the disk refuses."""
+        if isinstance(error, StateDivergedError):
+            self._folder.keep_evidence(str(error), self.differences, self.state)
+        elif isinstance(error, LogConflictError) and self.raft.voters == (self._node_id,):
+            # It needs nobody to go on. So it would take orders after each start, until it meets the other node again.
+            self._folder.keep_conflict(str(error))
 
     def step(self) -> bool:
         """Do what is due; True if there is more to do at once.

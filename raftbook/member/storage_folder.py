@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from raftbook.errors import SnapshotError, StateDivergedError
+from raftbook.errors import LogConflictError, SnapshotError, StateDivergedError
 from raftbook.member.digest_comparison import Difference
 from raftbook.replication.binding import decode_binding, encode_binding, successor_of
 from raftbook.replication.disk import Disk, Durability, FileDisk
@@ -19,7 +19,7 @@ from raftbook.replication.messages import Binding
 from raftbook.replication.snapshot_store import SnapshotStore
 from raftbook.replication.write_ahead_log import SEGMENT_SIZE_BYTES, Identity, WriteAheadLog
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.file_names import EVIDENCE_NAME as EVIDENCE_NAME  # noqa: PLC0414 (it is exported from here too)
+from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME, REBUILT_NAME
 
 EVIDENCE_STATE_NAME: Final = "state-diverged.state"
 """The state as the node had it in memory then, encoded as in a snapshot."""
@@ -41,6 +41,7 @@ class StorageFolder:
             DataFolderError: it belongs to another node or cluster.
             DamagedLogError, SnapshotError: what was once durable is wrong; the message names the way out.
             StateDivergedError: the node halted since its state was not the majority's, and was not rebuilt.
+            LogConflictError: the only voter halted since it met another log, and no operator has decided since.
         """
         self.disk = disk
         if EVIDENCE_NAME in disk.names():
@@ -49,6 +50,14 @@ class StorageFolder:
                 f"({disk.path(EVIDENCE_NAME)} has the evidence); restore it from them with `raftbook node "
                 f"rebuild --config FILE --id {node_id}`"
             )
+        if CONFLICT_NAME in disk.names():
+            raise LogConflictError(
+                f"{node_id} had the only vote when it met a node with another log, so its own may be old or belong to "
+                f"a second cluster ({disk.path(CONFLICT_NAME)} says more). Compare the folders with `raftbook log "
+                f"dump`. If {node_id} has the right log, stop the other node and delete that file. If not, move this "
+                "folder away"
+            )
+        self.is_rebuilt = REBUILT_NAME in disk.names()
         self.start = start_ns
         self.origin = f"{node_id}.{start_ns:x}"
         identity = Identity(cluster, node_id)
@@ -115,16 +124,20 @@ class StorageFolder:
             "digest": state.chain_digest.hex(),
             "differences": [difference._asdict() for difference in differences],
         }
-        for name, data in (
-            (EVIDENCE_STATE_NAME, state.to_snapshot()),
-            (EVIDENCE_NAME, msgspec.json.format(msgspec.json.encode(evidence)) + b"\n"),
-        ):
-            if name in self.disk.names():
-                # Of an attempt that was cut short.
-                self.disk.remove(name)
-            self.disk.create(name, may_use_reserve=True)
-            self.disk.append(name, data, may_use_reserve=True)
-            self.disk.sync(name)
+        self._keep(EVIDENCE_STATE_NAME, state.to_snapshot())
+        self._keep(EVIDENCE_NAME, msgspec.json.format(msgspec.json.encode(evidence)) + b"\n")
+
+    def keep_conflict(self, message: str) -> None:
+        """The folder opens no more until the file is deleted. StorageError: the disk refuses."""
+        self._keep(CONFLICT_NAME, f"{message}\n".encode())
+
+    def _keep(self, name: str, data: bytes) -> None:
+        if name in self.disk.names():
+            # Of an attempt that was cut short.
+            self.disk.remove(name)
+        self.disk.create(name, may_use_reserve=True)
+        self.disk.append(name, data, may_use_reserve=True)
+        self.disk.sync(name)
         self.disk.sync_directory()
 
     def close(self) -> None:

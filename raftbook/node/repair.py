@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 from random import SystemRandom
@@ -28,6 +29,7 @@ from raftbook.replication.disk import FileDisk
 from raftbook.replication.inquiry import Greeting
 from raftbook.replication.membership import is_majority
 from raftbook.replication.messages import Binding, ClusterNotice
+from raftbook.vocabulary.file_names import REBUILT_NAME
 from raftbook.vocabulary.records import NodeRecord
 
 
@@ -36,6 +38,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
 
     Started afterwards, the node is a learner: it takes the state from the leader, and votes again when it holds all
     that may have been committed with its forgotten help. With a majority of the other nodes healthy, nothing is lost.
+    It never founds a cluster, even if its peers are empty too.
 
     Raises:
         ConfigError: there are no peers to come back from, or they are no majority without this node.
@@ -44,15 +47,15 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     """
     folder = config.node_folder(node_id, data_dir)
     refuse_backup(folder)
-    founder_count = 0 if config.node(node_id).joins else len(config.founders)
+    voter_count = 0 if config.node(node_id).joins else count_voters(config, folder)
     restore = f"`raftbook restore BACKUP --same-cluster --config FILE --id {node_id}`"
-    if founder_count == 1:
+    if voter_count == 1:
         raise ConfigError(
             f"{node_id} is the only node in its configuration, so there is no peer to rebuild it from. Move {folder} "
             f"away. If other nodes have joined the cluster, run `raftbook node join URL --id {node_id}` with the URL "
             f"of one of them. If not, go back to a backup with {restore}, or start {node_id} with an empty exchange"
         )
-    if founder_count == 2:
+    if voter_count == 2:
         # A learner has no vote, so nobody could be elected, and nothing be committed that makes it a voter again.
         raise ConfigError(
             f"cluster {config.cluster.name} has only two nodes: an empty node has no vote, and the other one alone is "
@@ -73,6 +76,10 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
         # It is room and nothing else, and the new folder needs it.
         disk.reserve(0)
         folder.rename(aside)
+        with closing(FileDisk(folder)) as new:
+            new.create(REBUILT_NAME)
+            new.append(REBUILT_NAME, f"`raftbook node rebuild` moved the earlier files to {aside.name}\n".encode())
+            new.sync_directory()
     except OSError as error:
         raise StorageError(
             f"cannot move {folder} aside: {error.strerror}; check that you may write to its parent folder"
@@ -80,6 +87,14 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     finally:
         disk.close()
     return aside
+
+
+def count_voters(config: Config, folder: Path) -> int:
+    """By the configuration, or by the folder if the cluster has grown since it was founded."""
+    if not folder.is_dir():
+        return len(config.founders)
+    with closing(FileDisk(folder)) as disk:
+        return max(len(config.founders), sum(node.is_voter for node in KeptNodes.read(disk).nodes.values()))
 
 
 class Recovered(NamedTuple):
@@ -97,7 +112,7 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
     Raises:
         DataFolderError: there is no such folder, the node is running, or it has never caught up with its cluster.
         DamagedLogError, SnapshotError, StateDivergedError: its files cannot be trusted.
-        MajorityNeededError: the cluster can go on without it.
+        MajorityNeededError: the cluster can go on without it, or another node has more of the log.
     """
     folder = config.node_folder(node_id, data_dir)
     refuse_backup(folder)
@@ -137,6 +152,13 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
             raise MajorityNeededError(
                 f"{_why_not_lost(node_id, greetings)}. If the logs of the others are of no use, stop them first. To "
                 "practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
+            )
+    last_index = storage.journal.last_index
+    for (peer, (host, port)), greeting in greetings.items():
+        if greeting.notice.commit_index > last_index:
+            raise MajorityNeededError(
+                f"{peer} at {host}:{port} has {greeting.notice.commit_index:,} committed entries, but {node_id} has "
+                f"only {last_index:,}, so nothing was changed. Stop {peer}, and run `raftbook node recover` there"
             )
 
 

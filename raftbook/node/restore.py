@@ -99,7 +99,9 @@ def restore_for_practice(backup: Backup, config: Config, node_id: str) -> Restor
     _check_node(backup, config, node_id, None)
     _check_folder(backup, folder)
     restored = Restored(new_cluster_id(SystemRandom()), (node_id,))
-    _write(backup, folder, node_id, restored, entry=_leave_alone(backup, node) if backup.members else None)
+    entry = _leave_alone(backup, node) if backup.members else None
+    # It does not continue the cluster of the backup, so it forgets that id.
+    _write(backup._replace(binding=None), folder, node_id, restored, entry=entry)
     return restored
 
 

@@ -84,6 +84,7 @@ from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, Tick
 from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.file_names import HISTORY_FOLDER
 from raftbook.vocabulary.records import NodeRecord
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -192,7 +193,7 @@ class NodeService:
             lambda: self._member.state, events_kept=self.config.limits.feed_events_kept, run=self._run_guarded
         )
         history = HistorySettings(
-            folder=self._folder.disk.path("history"),
+            folder=self._folder.disk.path(HISTORY_FOLDER),
             is_durable=self.config.cluster.durability == "fsync",
             most_bytes=self.config.history.max_bytes,
             room_bytes=2 * self.config.limits.storage_reserve_bytes,
@@ -734,6 +735,9 @@ class NodeService:
         """If this node has moved since it last ran, the log gets the addresses at which it listens."""
         member, own = self._member, self.config.node(self.node_id)
         record = member.state.exchange.nodes.get(self.node_id)
+        if not member.is_ready:
+            # While it is kept out, a second process with its id may change the addresses.
+            self._tells_addresses_at = min(self._tells_addresses_at, self._clock() + TELL_ADDRESSES_AGAIN_S)
         if self._clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
             return
         if not member.is_ready or member.raft.is_behind or not member.raft.is_trusted:
@@ -777,12 +781,11 @@ class NodeService:
         self._snapshots.give_up_if_room_is_needed()
 
     def _fail(self, error: Exception) -> None:
-        """Halt the node; where its state is the fault, with what shows that beside its other files."""
-        if isinstance(error, StateDivergedError):
-            try:
-                self._folder.keep_evidence(str(error), self._member.differences, self.state)
-            except StorageError as storage_error:
-                _log.error("the evidence could not be saved", error=str(storage_error))
+        """Halt the node."""
+        try:
+            self._member.halts(error)
+        except StorageError as storage_error:
+            _log.error("the evidence could not be saved", error=str(storage_error))
         self._on_failure(error)
 
 

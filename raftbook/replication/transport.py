@@ -12,7 +12,7 @@ more than that: it is logged, and made anew.
     established
 
 The dialling end proposes the newest protocol version that it speaks, and the accepting end repeats it in its Hello.
-Where it is refused, the dialling end dials again with the version before. The accepting end takes the connection as
+If that is refused, the dialling end dials again with the version before. The accepting end takes the connection as
 established, and replaces an earlier one of the same peer, only when the dialling end has sent back the epoch: so a node
 that was dialled by mistake disturbs nothing.
 
@@ -121,8 +121,8 @@ class PeerConnection(asyncio.Protocol):
         self.dialled: Final = dialled
         """The peer that was dialled; None on the accepting end."""
         self.protocol_version: Final = protocol_version
-        self.is_refused = False
-        """The other end answered the Hello with a Refusal."""
+        self.is_version_refused = False
+        """The other end does not speak `protocol_version`."""
         self.source = ""
         """Address of the other end, without the port."""
         self.hello: Hello | None = None
@@ -244,7 +244,8 @@ class PeerConnection(asyncio.Protocol):
         else:
             message = decode_handshake(payload)
             if isinstance(message, Refusal):
-                self.is_refused = True
+                # Every release has these words in that reason, and in no other.
+                self.is_version_refused = "protocol version" in message.reason
                 self.close(f"it refused the connection: {message.reason}")
             elif self.state is State.HELLO_EXPECTED and isinstance(message, Hello):
                 self.hello = message
@@ -267,7 +268,7 @@ class PeerConnection(asyncio.Protocol):
         reason = self._owner.refusal_reason(self, hello)
         foreign = None if reason is not None else self._owner.why_foreign(hello, notice)
         if foreign is not None and notice is not None and self.dialled is None:
-            # So the other end finds the same. After a Refusal, it would try older versions.
+            # So the other end finds the same.
             self._greet(hello.protocol_version)
             self.drain_and_close(f"refused: {foreign}")
         elif reason := reason or foreign:
@@ -679,7 +680,10 @@ class TcpPeerTransport:
         connected = self._established.get(other)
         if connected is not None and connected.hello is not None and 0 < hello.start < connected.hello.start:
             # If each replaced the other again and again, both would confirm entries and vote.
-            reason = f"node {other} runs twice, and {own} talks only to the process that started last: stop one of them"
+            reason = (
+                f"node {other} runs twice, and {own} talks only to the process that started last (at "
+                f"{connected.source}), not to the other one (at {connection.source}): stop one of them"
+            )
             self._keep_out(other, reason)
             return reason
         return None
@@ -757,5 +761,5 @@ class TcpPeerTransport:
 
 
 def _may_speak_an_older_version(connection: PeerConnection) -> bool:
-    """Whether a dialled peer refused this end, which has not tried all its protocol versions yet."""
-    return connection.is_refused and connection.protocol_version > OLDEST_PROTOCOL_VERSION
+    """Whether a dialled peer refused the protocol version, and this end has an older one to try."""
+    return connection.is_version_refused and connection.protocol_version > OLDEST_PROTOCOL_VERSION

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-from raftbook.member.storage_folder import EVIDENCE_NAME, StorageFolder
+from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.binding import ID_LEVEL, new_cluster_id
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation.accident_checks import AccidentChecks
@@ -22,6 +22,7 @@ from raftbook.simulation.life import DEFAULT_STEPS, NEVER, Outcome
 from raftbook.simulation.node import CLUSTER_NAME, SimulatedNode
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import Command, RaiseLevel, RemoveNode, Tick
+from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 MOST_MACHINES: Final = 8
@@ -172,7 +173,7 @@ class Operator:
     def _recover(self, node: SimulatedNode) -> bool:
         """As `raftbook node recover` does if it reaches no majority, though that may run."""
         self._stop(node)
-        if EVIDENCE_NAME in node.disk.names():
+        if EVIDENCE_NAME in node.disk.names() or CONFLICT_NAME in node.disk.names():
             return False
         folder = StorageFolder(node.disk, CLUSTER_NAME, node.node_id, node.wall_clock_ns())
         if folder.is_voter:

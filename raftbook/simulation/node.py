@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from raftbook.errors import ProtocolError, RaftbookError, StateDivergedError, StorageError
+from raftbook.errors import ProtocolError, RaftbookError, StorageError
 from raftbook.member.member import REPORT_S, Member, MemberSettings
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.journal import Journal
@@ -164,9 +164,9 @@ class SimulatedNode:
         self.note(f"halts: {error.code}")
         self._cluster.note(f"{self.machine}: {error}")
         self.checks.node_halted(self, error)
-        if isinstance(error, StateDivergedError) and self._is_open:
+        if self._is_open:
             with contextlib.suppress(StorageError, ProcessKilledError, PowerLossError):
-                self._folder.keep_evidence(str(error), self.member.differences, self.state)
+                self.member.halts(error)
         self._end(silently=False)
 
     def wipe(self) -> None:

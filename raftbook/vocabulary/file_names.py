@@ -10,6 +10,12 @@ NODES_NAME: Final = "nodes.json"
 EVIDENCE_NAME: Final = "state-diverged.json"
 """A node writes this file when its state differs from the majority's. It must not start from its files again."""
 
+CONFLICT_NAME: Final = "conflict.txt"
+"""The only voter writes this file when it meets another log. It must not take orders until an operator has decided."""
+
+REBUILT_NAME: Final = "rebuilt.txt"
+"""`raftbook node rebuild` puts this file into the empty folder. The node then never founds a cluster."""
+
 HISTORY_FOLDER: Final = "history"
 HISTORY_NAME: Final = "history.sqlite"
 HISTORY_PATH: Final = HISTORY_FOLDER + "/" + HISTORY_NAME

@@ -17,6 +17,7 @@ from raftbook.simulation.node import CLUSTER_NAME
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import RaiseLevel, Tick
+from raftbook.vocabulary.file_names import REBUILT_NAME
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 A, B = "a" * 32, "b" * 32
@@ -118,11 +119,25 @@ def test_a_running_cluster_gets_its_id_with_the_feature_level():
             leader = cluster.settle()
         assert ids_of(cluster.running) == {None}
         cluster.run_for(0.1)
-        leader.enter([RaiseLevel(ID_LEVEL)])
-        cluster.run_for(0.1)
+        leader.run(lambda: leader.enter([RaiseLevel(ID_LEVEL)]))
+        cluster.run_for(1.0)
         (cluster_id,) = ids_of(cluster.running)
         assert cluster_id is not None
         assert cluster.protocol_errors == 0
+
+
+def test_founders_that_are_being_rebuilt_found_nothing():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        survivor, *others = cluster.running
+        survivor.kill()
+        for node in others:
+            node.kill()
+            node.wipe()
+            node.disk.put(REBUILT_NAME, b"")
+            node.start()
+        cluster.run_for(10.0)
+        assert [node.raft.status().role for node in others] == ["learner", "learner"]
 
 
 @pytest.mark.parametrize("snapshot_entries", [10**9, 4])

@@ -225,3 +225,7 @@ def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snaps
         cluster.network.heal_all()
         cluster.wait(lambda: not founder.is_running)
         assert isinstance(founder.failure, LogConflictError)
+        cluster.network.cut_off("n1")
+        founder.start()
+        assert not founder.is_running
+        assert "stop the other node and delete that file" in str(founder.failure)

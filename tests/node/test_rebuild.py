@@ -24,7 +24,7 @@ def test_the_folder_is_moved_aside_whole(tmp_path):
 
     assert aside == tmp_path / "n2.set-aside-20260102T030405.000000Z"
     assert (aside / "log-0000000000000001").read_bytes() == b"damaged"
-    assert not folder.exists()
+    assert [path.name for path in folder.iterdir()] == ["rebuilt.txt"]
 
 
 def test_the_reserve_gives_its_room_to_the_new_folder(tmp_path):

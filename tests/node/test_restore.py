@@ -80,6 +80,7 @@ def test_a_node_for_practice_knows_no_other(backup, tmp_path, node_id):
     assert state.voters == (node_id,)
     storage = StorageFolder.open(tmp_path / node_id, "local-3", node_id, "os")
     assert KeptNodes.read(storage.disk).newest(storage.state) == state.exchange.nodes
+    assert storage.binding.earlier_ids == (), "no node of the live cluster may be told to join it"
     storage.close()
 
 

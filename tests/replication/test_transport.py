@@ -363,7 +363,7 @@ async def test_a_node_of_an_earlier_release_is_dialled_again_in_its_own_version(
 
     def refuse_newer_versions(connection: PeerConnection, hello: Hello) -> str | None:
         is_newer = hello.protocol_version > OLDEST_PROTOCOL_VERSION
-        return "run the same release of raftbook on both" if is_newer else refuse(connection, hello)
+        return "node n1 speaks protocol version 8, node n2 version 4" if is_newer else refuse(connection, hello)
 
     monkeypatch.setattr(n2.transport, "refusal_reason", refuse_newer_versions)
     with capture_logs() as logs:

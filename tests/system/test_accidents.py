@@ -58,6 +58,28 @@ async def test_the_first_node_of_a_grown_cluster_loses_its_disk_and_catches_up(m
     await cluster.wait_for_role("n1", "follower")
     assert await open_orders(cluster.url("n1")) == ["kept"]
 
+    await cluster.terminate("n1")
+    rebuilt = await done(cluster, "node", "rebuild", "--config", alone, "--id", "n1")
+    assert rebuilt["rejoined"]
+
+
+async def test_recover_is_refused_while_an_observer_has_more(make_cluster):
+    cluster = make_cluster(node_count=1)
+    await cluster.start_and_elect()
+    observer = await cluster.join()
+    await cluster.terminate("n1")
+    shutil.copytree(cluster.data_folder("n1"), cluster.folder / "copy" / "n1")
+    cluster.start("n1")
+    await cluster.wait_for_leader_among("n1")
+    await submit(cluster, "n1", "later")
+    await submit(cluster, observer, "last")
+    await cluster.terminate("n1")
+
+    where = ("--config", str(cluster.config_path("n1")), "--id", "n1", "--data-dir", str(cluster.folder / "copy"))
+    refused = await run(cluster, "node", "recover", *where, "--accept-loss")
+    assert refused.returncode != 0
+    assert f"Stop {observer}, and run `raftbook node recover` there" in " ".join(refused.stderr.split())
+
 
 async def test_all_machines_come_back_at_new_addresses(make_cluster):
     cluster = make_cluster()
