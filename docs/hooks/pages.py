@@ -43,6 +43,7 @@ GENERATORS: Final[Mapping[str, Callable[[], str]]] = {
 
 PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "CHANGELOG.md": "changelog.md",
+    "docs/promises.md": "promises.md",
     "raftbook/ARCHITECTURE.md": "architecture.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
     "raftbook/simulation/DESIGN.md": "simulator.md",

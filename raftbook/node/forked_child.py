@@ -30,17 +30,28 @@ def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
     It has no open descriptor but the standard ones and, as number 3, `keep`. The caller has to wait for its end.
     Raises StorageError if the system has no room for another process.
     """
+    # The child never collects garbage. It would run the finalizers of the parent's objects, and copy every shared page.
+    collects = gc.isenabled()
+    gc.disable()
+    try:
+        process_id = _fork()
+        if process_id == 0:
+            _work_and_exit(work, keep)
+    finally:
+        if collects:
+            gc.enable()
+    return process_id
+
+
+def _fork() -> int:
     with warnings.catch_warnings():
         # Python warns of forking with threads. The child takes no lock that another thread could hold: it computes,
         # writes, and leaves without returning to the interpreter's shutdown.
         warnings.simplefilter("ignore", DeprecationWarning)
         try:
-            process_id = os.fork()
+            return os.fork()
         except OSError as error:
             raise StorageError(f"cannot start a process: {error}; raise the limit of processes (ulimit -u)") from error
-    if process_id == 0:
-        _work_and_exit(work, keep)
-    return process_id
 
 
 def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
@@ -49,8 +60,6 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
         # A signal to all processes of a node is the node's to obey: it ends this one. Without this line Python would
         # write to the node's loop as well, over a socket that is closed below, and print that it cannot.
         signal.set_wakeup_fd(-1)
-        # A look at every object would copy every page of the memory that it shares with the node.
-        gc.disable()
         # Where processors are scarce, the nodes have them first.
         os.nice(_NICENESS)
         # A child that outlives a killed parent must not keep its sockets: the restarted node needs the ports.

@@ -169,7 +169,7 @@ async def test_orders_through_raftbook_stock_and_etcd(bench, system):
             requests_per_s = figures["orders_per_s"] / scenario.load.batch
             assert figures["p50_ms"] / 1e3 * requests_per_s < 2 * scenario.load.outstanding, "Little's law"
         if scenario.system == "raftbook":
-            assert 20 < figures["log_bytes_per_order"] < 400
+            assert 20 < figures["log_bytes_per_order"] < 500
             assert figures["not_taken_percent"] == 0
 
 

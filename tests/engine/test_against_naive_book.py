@@ -163,13 +163,7 @@ limits = st.fixed_dictionaries(
 )
 statuses = st.sampled_from(TradingStatus)
 bad_instruments = st.builds(
-    AddAsset,
     AddInstrument,
-    AddNode,
-    Deposit,
-    RaiseLevel,
-    RemoveNode,
-    Withdraw,
     st.sampled_from(("ACME", "NEW")),
     st.sampled_from((0, 2, 18, 19, -1)),
     st.sampled_from((0, 18, 19)),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary import encode_entry
 from tests.support.direct_service import START_TIME, STEP
 from tests.support.sample_orders import order, sell
 
@@ -60,7 +62,9 @@ async def test_a_node_that_does_not_know_all_trades_of_a_candle_says_since_when_
     fragile_http, fragile_service
 ):
     await trade(fragile_http, 1, "10.00", "1")
-    fragile_service.restore_from_itself()
+    ahead = StateMachine.from_snapshot(fragile_service.state.to_snapshot())
+    ahead.apply(ahead.index + 1, encode_entry(ahead.exchange.time, []))
+    fragile_service.restore(ahead)
     await trade(fragile_http, 2, "12.00", "1")
     document = (await fragile_http.get("/v1/candles/ACME", params={"interval": "1d"})).json()
     (first_trade, second_trade) = (await fragile_http.get("/v1/trades/ACME")).json()

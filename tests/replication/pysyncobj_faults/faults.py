@@ -33,7 +33,7 @@ FAULTS = (
         ("stock_replication.pipelined_acknowledgements", "stock_replication.slow_round_trip"),
         (
             f"{_HERE}/test_replication.py::TestPipelinedAcknowledgements::test_raftbook_keeps_it",
-            "replication/test_guard.py::test_the_guard_does_what_raft_says",
+            "replication/test_guard.py::test_a_heartbeat_verifies_its_previous_entry_and_no_more",
             f"{_RAFT_NODE}::TestReplication::test_late_and_repeated_acknowledgements_change_nothing",
         ),
     ),
