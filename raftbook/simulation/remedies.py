@@ -258,7 +258,10 @@ def _stubborn_core(begin: Any, core: RaftCore, **arguments: Any) -> None:
     begin(core, **{**arguments, "settings": arguments["settings"]._replace(fallback_timeout_s=1e9)})
 
 
-@_remedy("an empty disk does not vote", OWN, Standing, "__init__")
+_no_reminder = _remedy("", OWN, RaftNode, "reminded")(lambda *_: None)
+
+
+@_remedy("an empty disk does not vote", OWN, Standing, "__init__", _no_reminder)
 def _always_voter(begin: Any, standing: Standing, founders: Voters, **arguments: Any) -> None:
     begin(standing, founders, **{**arguments, "is_voter": True})
 
