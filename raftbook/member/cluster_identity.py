@@ -77,6 +77,16 @@ class ClusterIdentity:
         if peer in self._apart:
             raise ProtocolError(self._apart[peer])
 
+    def is_confirmed(self, peer: str) -> bool:
+        """Whether both have the same id, or both have none. Otherwise one of them lags, or is of another cluster."""
+        notice = self._notices.get(peer)
+        theirs = None if notice is None or notice.binding is None else notice.binding.cluster_id
+        return theirs == self.cluster_id
+
+    def may_vote_for(self, candidate: str) -> bool:
+        """A founder with an empty log has its vote for a new cluster. In one that exists, it may have lost its disk."""
+        return self._folder.journal.last_index > 0 or self.is_confirmed(candidate)
+
     def may_follow(self, leader: str) -> bool:
         """Before each message that brings entries. With an empty log, this member joins the cluster of its leader."""
         if self._folder.journal.last_index > 0:

@@ -26,6 +26,7 @@ from raftbook.errors import (
     MajorityNeededError,
     NodeRemovedError,
     NotEnabledError,
+    ProtocolError,
     StateDivergedError,
 )
 from raftbook.intake import Intake, IntakeLimits
@@ -55,6 +56,7 @@ from raftbook.replication.messages import (
     RawRunMessage,
     Release,
     SnapshotChunk,
+    VoteRequest,
     WallClock,
 )
 from raftbook.replication.ordered_log import LogStatus, RaftSettings, StateReplica
@@ -402,16 +404,31 @@ class Member:
         elif type(message) is Release:
             self.releases[peer] = message
         elif type(message) is IntakeDelta:
-            for run in message.runs if self._may_gossip else ():
+            for run in message.runs if self._may_gossip and self.identity.is_confirmed(peer) else ():
                 self.intake.merge(RawRun(run.origin, run.first_sequence, run.raw_commands))
         elif type(message) is ClusterNotice:
             self.identity.told(peer, message)
             self.identity.check(peer)
         elif type(message) is LogReminder:
             self.raft.reminded(message.commit_index)
-        elif type(message) not in (AppendEntries, SnapshotChunk) or self.identity.may_follow(peer):
+        else:
+            self._pass_to_raft(peer, message)
+
+    def _pass_to_raft(self, peer: str, message: Message) -> None:
+        identity = self.identity
+        if type(message) is VoteRequest and not identity.may_vote_for(peer):
+            return
+        if type(message) in (AppendEntries, SnapshotChunk) and not identity.may_follow(peer):
+            return
+        try:
             self.raft.received(peer, message)
-            self.identity.review(self.state)
+        except LogConflictError as error:
+            if identity.cluster_id is None or identity.is_confirmed(peer) or len(self.raft.voters) == 1:
+                raise
+            raise ProtocolError(
+                f"{peer} leads another cluster of this name, which has no id yet; stop the one that runs by mistake"
+            ) from error
+        identity.review(self.state)
 
     def kept_out(self, peer: str) -> None:
         """The handshake has refused `peer`, which has a log. Raises LogConflictError if this member may be at fault.

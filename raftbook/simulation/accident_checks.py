@@ -29,6 +29,7 @@ from raftbook.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.replication.membership import is_majority
 from raftbook.replication.messages import Message, VoteReply
 from raftbook.simulation.invariants import Invariants
+from raftbook.simulation.network import IDLE_TIMEOUT_S
 from raftbook.simulation.replay import require
 from raftbook.vocabulary.execution import EntryResult
 
@@ -81,6 +82,7 @@ class AccidentChecks(Invariants):
         self._entered_in: dict[tuple[str, int], str | None] = {}
         self._within_reach: dict[str, dict[SimulatedNode, int]] = {}
         """By machine that may found a cluster: the members that it could reach since its start, with their `life`."""
+        self._unreachable_until: dict[str, float] = {}
 
     @property
     def entry_count(self) -> int:
@@ -91,6 +93,11 @@ class AccidentChecks(Invariants):
 
     def disk_replaced(self, node: SimulatedNode) -> None:
         self._known.pop(node.disk, None)
+
+    def power_lost(self, node: SimulatedNode) -> None:
+        """Its peers need seconds to notice, and do not dial it before."""
+        self.network_changed()
+        self._unreachable_until[node.machine] = self._cluster.scheduler.now + IDLE_TIMEOUT_S
 
     def network_changed(self) -> None:
         self._within_reach.clear()
@@ -103,6 +110,7 @@ class AccidentChecks(Invariants):
             other: other.life
             for other in self._cluster.running
             if node.member.identity.is_fresh and not node.raft.is_trusted and other.node_id != node.node_id
+            if self._cluster.scheduler.now >= self._unreachable_until.get(node.machine, 0.0)
             if other.journal.last_index and self._cluster.network.may_hear(node.machine, other.machine)
         }
 

@@ -111,7 +111,7 @@ class Operator:
         node = self._node()
         if node.is_running:
             node.lose_power()
-            self._checks.network_changed()  # Its peers need seconds to notice.
+            self._checks.power_lost(node)
 
     def _cut_off(self, nodes: list[SimulatedNode]) -> None:
         self._checks.network_changed()

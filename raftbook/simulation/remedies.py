@@ -258,7 +258,8 @@ def _stubborn_core(begin: Any, core: RaftCore, **arguments: Any) -> None:
     begin(core, **{**arguments, "settings": arguments["settings"]._replace(fallback_timeout_s=1e9)})
 
 
-_no_reminder = _remedy("", OWN, RaftNode, "reminded")(lambda *_: None)
+_unconfirmed = _remedy("", ACCIDENT, cluster_identity.ClusterIdentity, "is_confirmed")(lambda *_: True)
+_no_reminder = _remedy("", OWN, RaftNode, "reminded", _unconfirmed)(lambda *_: None)
 
 
 @_remedy("an empty disk does not vote", OWN, Standing, "__init__", _no_reminder)
@@ -339,7 +340,9 @@ def _forget_compacted_lists(compact: Any, journal: Journal, index: int) -> None:
 
 _ids_ignored = _remedy("", ACCIDENT, cluster_identity, "why_apart")(lambda *_: None)
 _remedy("nodes of two clusters keep apart", ACCIDENT, network, "why_apart", _ids_ignored)(lambda *_: None)
-_remedy("a node with an empty log passes no commands on", ACCIDENT, Member, "_may_gossip")(lambda *_: True)
+_remedy("a node with an empty log passes no commands on", ACCIDENT, Member, "_may_gossip", _unconfirmed)(
+    lambda *_: True
+)
 
 
 @_remedy("a recovered cluster has a new id", ACCIDENT, storage_folder, "successor_of")

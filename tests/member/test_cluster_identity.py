@@ -6,10 +6,17 @@ from random import Random
 
 import pytest
 
-from raftbook.errors import DataFolderError, LogConflictError
+from raftbook.errors import DataFolderError, LogConflictError, ProtocolError
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.binding import ID_LEVEL, new_cluster_id, why_apart
-from raftbook.replication.messages import Binding, ClusterNotice, SnapshotChunk
+from raftbook.replication.messages import (
+    AppendEntries,
+    Binding,
+    ClusterNotice,
+    IntakeDelta,
+    RawRunMessage,
+    SnapshotChunk,
+)
 from raftbook.simulation.accident_checks import AccidentChecks
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.faults import add_node
@@ -124,6 +131,45 @@ def test_a_running_cluster_gets_its_id_with_the_feature_level():
         (cluster_id,) = ids_of(cluster.running)
         assert cluster_id is not None
         assert cluster.protocol_errors == 0
+
+
+def test_an_empty_founder_elects_no_survivor_that_may_lack_what_was_acknowledged():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        lagging, first, second = cluster.running
+        cluster.network.cut_off(lagging.node_id)
+        trade(cluster, 3, first.node_id, second.node_id)
+        empty(first, second)
+        cluster.wait(lambda: first.raft.is_trusted)
+        assert first.journal.last_index == 0
+        second.kill()
+        cluster.network.heal_all()
+        cluster.run_for(10.0)
+        assert not cluster.leaders
+
+
+def test_orders_pass_only_between_nodes_that_both_know_the_id():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        node, peer, _ = cluster.running
+        delta = IntakeDelta((RawRunMessage("elsewhere", 1, (encode_command(Tick()),)),))
+        node.member.received(peer.node_id, ClusterNotice())
+        node.member.received(peer.node_id, delta)
+        assert len(node.member.intake) == 0
+        node.member.received(peer.node_id, peer.member.identity.notice)
+        node.member.received(peer.node_id, delta)
+        assert len(node.member.intake) == 1
+
+
+def test_the_leader_of_a_cluster_without_an_id_stops_no_node_that_has_one():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        leader = cluster.wait_for_leader()
+        node, peer = cluster.others(leader)
+        node.member.received(peer.node_id, ClusterNotice())
+        first_append = AppendEntries(node.raft.term + 1, 0, 0, 0, ((node.raft.term + 1, b"\x01"),))
+        with pytest.raises(ProtocolError, match="leads another cluster of this name"):
+            node.member.received(peer.node_id, first_append)
 
 
 def test_founders_that_are_being_rebuilt_found_nothing():
