@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 from cli import local_cluster
 from tests.support.compiled import in_full_if_compiled
@@ -18,7 +18,9 @@ PROJECT_ROOT = Path(__file__).resolve().parent.parent
 # A shared or busy machine makes single examples slow without making them wrong. In CI this keeps Hypothesis' own
 # profile, which draws the same examples on every run.
 examples = in_full_if_compiled(100, 40)
-settings.register_profile("raftbook", parent=settings.default, deadline=None, max_examples=examples)
+settings.register_profile(
+    "raftbook", settings.default, deadline=None, max_examples=examples, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile("raftbook")
 
 # Each worker has ports of its own: what one has chosen and a node does not listen at yet, another would take.
