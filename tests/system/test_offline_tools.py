@@ -147,7 +147,7 @@ async def test_a_node_whose_peers_are_down_is_set_aside_and_comes_back_when_they
         again, told = await asyncio.to_thread(rebuild, cluster, damaged, "--no-rejoin")
         assert again["set_aside"] != rebuilt["set_aside"]
         assert [line for line in told if "waiting" in line] == []
-        assert not cluster.data_folder(damaged).exists()
+        assert [path.name for path in cluster.data_folder(damaged).iterdir()] == ["rebuilt.txt"]
         cluster.start()
         await cluster.wait_for_role(damaged, "follower")
         await check_against_logs(cluster, clients)
