@@ -30,7 +30,10 @@ def test_the_table_has_a_seed_for_every_remedy():
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("remedy", REMEDIES, ids=lambda remedy: remedy.name)
 def test_without_it_that_seed_breaks_the_promise(remedy):
-    skip_if_machine_code(remedy.owner)
+    switched_off = remedy
+    while switched_off is not None:
+        skip_if_machine_code(switched_off.owner)
+        switched_off = switched_off.besides
     assert shows(remedy, SEEDS[remedy.name]) is not None
 
 
