@@ -266,7 +266,9 @@ async def test_malformed_frames_behind_the_handshake_end_their_connection_alone(
         assert not any(answers), "nothing is answered to what is no Hello"
         answers = await asyncio.gather(*(heard(node.api, request, tls=alice) for node in nodes for request in requests))
         assert all(answer.startswith(b"HTTP/1.1 4") for answer in answers if answer)
-        assert sum(map(bool, answers)) >= len(nodes)
+        # One at a time: on a slow machine, so many handshakes at once may all time out.
+        for node in nodes:
+            assert (await heard(node.api, requests[0], tls=alice)).startswith(b"HTTP/1.1 4")
 
 
 async def test_frames_that_no_websocket_may_send_end_it_alone(cluster: SystemCluster, clients: Clients, folder: Path):
