@@ -55,7 +55,7 @@ class StorageFolder:
                 f"{node_id} had the only vote when it met a node with another log, so its own may be old or belong to "
                 f"a second cluster ({disk.path(CONFLICT_NAME)} says more). Compare the folders with `raftbook log "
                 f"dump`. If {node_id} has the right log, stop the other node and delete that file. If not, move this "
-                "folder away"
+                f"folder away, and run `raftbook node join URL --id {node_id}` with the URL of the other node"
             )
         self.is_rebuilt = REBUILT_NAME in disk.names()
         self.start = start_ns

@@ -25,13 +25,20 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftbook.errors import DamagedLogError, DataFolderError, StateDivergedError, StorageError, StorageFullError
+from raftbook.errors import (
+    DamagedLogError,
+    DataFolderError,
+    LogConflictError,
+    StateDivergedError,
+    StorageError,
+    StorageFullError,
+)
 from raftbook.history.extent import Extent
 from raftbook.history.store import read_digest, read_extent
 from raftbook.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.offline.stored_node import StoredNode
 from raftbook.replication.disk import ReadableDisk, sync_bytes, sync_names
-from raftbook.vocabulary.file_names import EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
+from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 
 _VERSION: Final = 1
 _ATTEMPTS: Final = 10
@@ -98,7 +105,7 @@ def create_backup(folder: Path, target: Path, cluster: str, node_id: str) -> Man
 
     Raises:
         DataFolderError: `target` is not empty, `folder` is not that of this node, or the node has not caught up.
-        StateDivergedError, DamagedLogError, SnapshotError: the node's files are not fit for a backup.
+        StateDivergedError, LogConflictError, DamagedLogError, SnapshotError: the node's files are not fit for a backup.
         StorageError: a disk refuses. StorageFullError if the one of `target` is full.
     """
     created_at = time.time_ns()
@@ -110,7 +117,7 @@ def create_backup(folder: Path, target: Path, cluster: str, node_id: str) -> Man
         with _claimed(target):
             _copy(folder, target, cluster, node_id)
             checked = _check(target, folder)
-            _refuse_diverged(folder)  # The node may have noticed it meanwhile.
+            _refuse_halted(folder)  # The node may have noticed it meanwhile.
             manifest = Manifest(_VERSION, secrets.token_hex(16), created_at, checked, _checksums(target))
             _write(target / UNFINISHED_NAME, [msgspec.json.format(msgspec.json.encode(manifest)), b"\n"])
             _sync_folder(target)
@@ -179,7 +186,7 @@ def _claimed(target: Path) -> Iterator[None]:
 
 
 def _copy(folder: Path, target: Path, cluster: str, node_id: str) -> None:
-    _refuse_diverged(folder)
+    _refuse_halted(folder)
     if (folder / NODES_NAME).exists():  # It comes first, so that it is not ahead of the log.
         _write(target / NODES_NAME, [(folder / NODES_NAME).read_bytes()])
     with _one_moment(folder) as (node, history):
@@ -334,11 +341,16 @@ def _refuse_damaged(node: StoredNode, source: Path) -> None:
         raise DamagedLogError(f"{source} is damaged, so {_OTHER_NODE}: {problem}")
 
 
-def _refuse_diverged(folder: Path) -> None:
+def _refuse_halted(folder: Path) -> None:
     if (folder / EVIDENCE_NAME).exists():
         raise StateDivergedError(
             f"the state of this node differed from that of its peers ({folder / EVIDENCE_NAME} has the evidence); "
             f"{_OTHER_NODE}"
+        )
+    if (folder / CONFLICT_NAME).exists():
+        raise LogConflictError(
+            f"this node stopped because another node has a different log ({folder / CONFLICT_NAME} says more); "
+            f"{_OTHER_NODE}, or delete that file if this log is the right one"
         )
 
 

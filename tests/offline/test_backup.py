@@ -10,11 +10,18 @@ from contextlib import closing
 
 import pytest
 
-from raftbook.errors import DamagedLogError, DataFolderError, RaftbookError, StateDivergedError, StorageFullError
+from raftbook.errors import (
+    DamagedLogError,
+    DataFolderError,
+    LogConflictError,
+    RaftbookError,
+    StateDivergedError,
+    StorageFullError,
+)
 from raftbook.history.store import Store
 from raftbook.offline import StoredNode, backup
 from raftbook.offline.backup import CheckedHistory, create_backup, verify_backup
-from raftbook.vocabulary.file_names import EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
+from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.vocabulary.types import Side
 from tests.offline.written_node import ACME, N1, WrittenNode, order, write_history
 from tests.support.single_node import single_node
@@ -135,6 +142,7 @@ def spoil_index(node):
     ("spoil", "error", "words"),
     [
         (lambda node: (node.folder / EVIDENCE_NAME).touch(), StateDivergedError, "differed from"),
+        (lambda node: (node.folder / CONFLICT_NAME).touch(), LogConflictError, "has a different log"),
         (lambda node: flip(node.path("log", 0), 300), DamagedLogError, "is damaged.*n1/log-"),
         (lambda node: flip(node.path("snapshot"), -9), DamagedLogError, "is damaged.*n1/snapshot-"),
         (lambda node: flip(node.folder / HISTORY_PATH, 0), DamagedLogError, "n1/history/history.sqlite is damaged"),
