@@ -63,7 +63,7 @@ class Verification(NamedTuple):
 
     @property
     def unfinished_histories(self) -> tuple[str, ...]:
-        """The ids of the nodes whose history does not answer, or has a gap where another one has none."""
+        """The ids of the nodes whose history does not answer, or lacks a part that another history has."""
         return unfinished(self.histories)
 
     @property

@@ -85,8 +85,10 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     `feature_level` is that of the exchange. `next_vote` says what has to happen before the next node gets or loses its
     vote. Only the leader tells it. `voters` is the newest committed list of voters.
 
-    `id` is None below feature level 4, and until the node has learned it. `kept_out` has the nodes that this one has
-    just refused, since they belong to another cluster of this name or run twice: by id, a sentence that says so.
+    The cluster has an `id` from feature level 4 on. It is None while this node does not know it.
+
+    `kept_out` lists the nodes that this one has just refused, each with the reason. Such a node belongs to another
+    cluster of this name, or runs twice.
     """
 
     name: str
