@@ -143,6 +143,7 @@ def test_an_empty_founder_elects_no_survivor_that_may_lack_what_was_acknowledged
         cluster.wait(lambda: first.raft.is_trusted)
         assert first.journal.last_index == 0
         second.kill()
+        lagging.restart()  # So it cannot remind the founder of what that once had.
         cluster.network.heal_all()
         cluster.run_for(10.0)
         assert not cluster.leaders

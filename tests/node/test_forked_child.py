@@ -56,6 +56,13 @@ async def test_one_that_takes_too_long_is_ended(monkeypatch):
         os.waitpid(pid, os.WNOHANG)  # noqa: ASYNC222 (it does not wait)
 
 
+async def test_a_child_collects_no_garbage_from_its_first_moment(monkeypatch):
+    collects_at_fork, fork = [], os.fork
+    monkeypatch.setattr(os, "fork", lambda: collects_at_fork.append(gc.isenabled()) or fork())
+    assert await computed_by_child(lambda: str(gc.isenabled()).encode(), timeout_s=60) == b"False"
+    assert (collects_at_fork, gc.isenabled()) == ([False], True)
+
+
 async def test_one_that_fails_says_why(capfd):
     def fail() -> bytes:
         raise ValueError("no such state: /v1/stream?token=hunter2")

@@ -357,6 +357,20 @@ async def test_a_node_of_an_earlier_release_is_kept_out_when_the_feature_level_i
     again.writer.close()
 
 
+async def test_a_refusal_for_another_reason_is_not_tried_again_in_older_versions(start_node, monkeypatch) -> None:
+    n2 = await start_node("n2", {"n1": NOWHERE})
+    versions = []
+
+    def refuse(_, hello):
+        versions.append(hello.protocol_version)
+        return "node n1 runs twice"
+
+    monkeypatch.setattr(n2.transport, "refusal_reason", refuse)
+    await start_node("n1", {"n2": (HOST, n2.transport.listen_port)})
+    await until(lambda: len(versions) >= 2)
+    assert set(versions) == {PROTOCOL_VERSION}
+
+
 async def test_a_node_of_an_earlier_release_is_dialled_again_in_its_own_version(start_node, monkeypatch) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     refuse = n2.transport.refusal_reason
