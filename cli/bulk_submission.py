@@ -23,15 +23,16 @@ import msgspec
 import typer
 
 from cli.access import Access, talk
+from cli.decimals import decimals_at
 from cli.diagnosis import unknown_symbol
 from cli.errors import ExitCode, WrongUsageError, tell
-from cli.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, read_command, read_lines
+from cli.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, lines_of_pipe, read_command
 from cli.output import OutputFormat, print_json, progress_bar, wants_table
 from cli.render import report_line
 from cli.spreadsheet import report_writer
 from cli.submission import new_client_order_id
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
-from raftbook.order_files import Line, OrderFileReader
+from raftbook.order_files import Line
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -53,15 +54,15 @@ def submit_file(file: str, *, access: Access, output: OutputFormat | None, batch
     lost_answers = LostAnswers(default_path())
     with opened(file) as descriptor, SpooledTemporaryFile(MEMORY_BYTES) as rows:
         count = None
+        name = "standard input" if file == STDIN else file
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
-            name = "standard input" if file == STDIN else file
-            order_file = OrderFile(name, lines_of_file(name, descriptor), rows, batch=batch or "")
+            order_file = OrderFile(name, lines_of_file(name, descriptor, decimals_at(access)), rows, batch=batch or "")
             count = order_file.count
             commands = _in_turn(order_file.commands(from_line))
         elif batch is None:
-            commands = _from_pipe(descriptor, from_line, lost_answers)
+            commands = _from_pipe(lines_of_pipe(name, descriptor, decimals_at(access)), from_line, lost_answers)
         else:
             raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
         bulk = BulkSubmission(commands, _writer(output), lost_answers)
@@ -216,9 +217,11 @@ async def _in_turn(commands: Iterator[FileCommand]) -> AsyncIterator[FileCommand
         yield command
 
 
-async def _from_pipe(descriptor: int, from_line: int, lost_answers: LostAnswers) -> AsyncIterator[FileCommand | Json]:
+async def _from_pipe(
+    lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers
+) -> AsyncIterator[FileCommand | Json]:
     """The commands from a pipe or terminal, as their lines arrive."""
-    async for line in read_lines(descriptor, OrderFileReader(is_live=True)):
+    async for line in lines:
         if line.number < from_line:
             continue
         try:

@@ -17,12 +17,13 @@ import typer
 
 from cli.access import Access, talk
 from cli.bulk_submission import opened, refusal
+from cli.decimals import decimals_at
 from cli.diagnosis import remedy_of
 from cli.errors import ExitCode, tell
 from cli.matcher import ORIGIN, execute
 from cli.order_file import command_of, lines_of_file
 from cli.output import OutputFormat, print_json, wants_table
-from cli.submission import new_client_order_id
+from cli.submission import new_client_order_id, with_plain_numbers
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.listing import Fees
 from raftbook.engine.order import Order, OrderRequest, order_of
@@ -311,6 +312,7 @@ def _parts_of_order(outcome: Mapping[str, Any]) -> list[str]:
 
 def dry_run_order(fields: Json, *, access: Access, output: OutputFormat | None) -> None:
     """Prints the estimated result of a new order with these `fields`. Exits with 1 if it would be refused."""
+    fields = with_plain_numbers(fields, access)
     conditions = KeptConditions()
     command = command_from_fields("new", fields, generate_client_order_id=new_client_order_id, admit=conditions)
     dry_run = _dry_run_of([command], access)
@@ -332,7 +334,7 @@ def dry_run_file(file: str, *, access: Access, output: OutputFormat | None, from
     """The same for each line of `file`, which is held in memory. Each command sees the effects of those before it."""
     read: list[tuple[Line, Command | InvalidCommandError, KeptConditions]] = []
     with opened(file) as descriptor:
-        for line in lines_of_file(file, descriptor):
+        for line in lines_of_file(file, descriptor, decimals_at(access)):
             if line.number >= from_line:
                 kept = KeptConditions()
                 try:

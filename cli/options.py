@@ -138,7 +138,7 @@ def _settings(field: Field) -> dict[str, Any]:
         return {"help": None, **_one_of_words(list(kind.labels), one_of(list(kind.labels), name))}
     if isinstance(kind, Amount):
         metavar = "PERCENT" if kind.unit.startswith("percent") else words[-1].upper()
-        return {"help": kind.description, "metavar": metavar, "parser": amount}
+        return {"help": kind.description, "metavar": metavar, "parser": amount(name)}
     if isinstance(kind, Whole) and kind.unit.startswith("nanoseconds"):
         told += ", such as 2026-11-30T16:00:00Z, or in nanoseconds since the epoch."
         return {"help": told, "metavar": "TIME", "parser": moment}
@@ -211,11 +211,30 @@ def one_of(allowed: list[str], field: str = "") -> Callable[[str], str]:
     return parse
 
 
-def amount(value: str) -> str:
-    """A parser of amounts: `$1,500.25` becomes `1500.25`. Whether it is a number is checked later."""
-    from raftbook.json_format.spellings import value_of
+def amount(field: str) -> Callable[[str], str]:
+    """A parser of amounts: `$1,500.25` becomes `1500.25`. Whether it is a number is checked later.
 
-    return value_of("price", value)
+    `1,500` stays as it is, until the decimals of the instrument or asset are known (submission.py).
+    """
+
+    def parse(value: str) -> str:
+        from raftbook.json_format.spellings import NUMBERS, value_of
+
+        return value_of(field if field in NUMBERS else "price", value)
+
+    return parse
+
+
+def _plain_number(value: str | float, decimals: int | None = None) -> str | float:
+    """The number without marks of thousands, and with a point before its decimals."""
+    if not isinstance(value, str) or value.isdecimal():
+        return value
+    from raftbook.json_format.typed_numbers import doubt_about, read_number
+
+    plain = read_number(value, decimals=decimals)
+    if "," in plain and (doubt := doubt_about(value)):
+        raise typer.BadParameter(doubt)
+    return plain
 
 
 def whole_number(minimum: int) -> Callable[[str], int]:
@@ -223,7 +242,7 @@ def whole_number(minimum: int) -> Callable[[str], int]:
 
     def parse(value: str | int) -> int:
         try:
-            number = int(value)
+            number = int(_plain_number(value, 0))
         except ValueError:
             number = minimum - 1
         if number < minimum:
@@ -275,7 +294,7 @@ def instrument_spec(value: str) -> AddInstrument:
 def seconds(value: str | float) -> float:
     """A parser of times, in seconds, above zero."""
     try:
-        time_s = float(value)
+        time_s = float(_plain_number(value))
     except ValueError:
         time_s = 0.0
     if not 0 < time_s < math.inf:

@@ -27,11 +27,12 @@ from cli.options import mistaken_unit
 from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.json_format import Admit, Json, KeptConditions, command_from_json
 from raftbook.json_format.spellings import respelled
-from raftbook.order_files import Line, OrderFileReader
+from raftbook.order_files import Line, OrderFileReader, with_decided_numbers
 
 if TYPE_CHECKING:
     from io import BufferedReader
 
+    from raftbook.json_format.typed_numbers import Decimals
     from raftbook.vocabulary.commands import Command
 
 CHUNK_BYTES: Final = 1 << 16
@@ -70,13 +71,20 @@ def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[li
     yield reader.finish()
 
 
-async def read_lines(file_descriptor: int, reader: OrderFileReader) -> AsyncIterator[Line]:
-    """The same, line by line. Other tasks run while it waits."""
+async def lines_of_pipe(name: str, descriptor: int, decimals: Callable[[], Decimals]) -> AsyncIterator[Line]:
+    """Like `lines_of_file`, but yields each line as it arrives. Other tasks run while it waits."""
+    reader = OrderFileReader(is_live=True)
     while True:
-        await _readable(file_descriptor)
-        chunk = os.read(file_descriptor, CHUNK_BYTES)
-        for line in reader.feed(chunk) if chunk else reader.finish():
-            yield line
+        await _readable(descriptor)
+        chunk = os.read(descriptor, CHUNK_BYTES)
+        try:
+            lines = reader.feed(chunk) if chunk else reader.finish()
+        except InvalidCommandError as error:
+            raise WrongUsageError(f"{name}: {error}") from error
+        if not chunk:
+            _tell_notes(name, reader)
+        for line in lines:
+            yield with_decided_numbers(line, decimals)
         if not chunk:
             return
 
@@ -135,7 +143,7 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     return document
 
 
-def lines_of_file(name: str, descriptor: int) -> Iterator[Line]:
+def lines_of_file(name: str, descriptor: int, decimals: Callable[[], Decimals]) -> Iterator[Line]:
     """The commands of a file in any format that OrderFileReader knows. At the end, tells the user what was skipped.
 
     Raises WrongUsageError if the file as a whole has no orders.
@@ -143,9 +151,14 @@ def lines_of_file(name: str, descriptor: int) -> Iterator[Line]:
     reader = OrderFileReader()
     try:
         with os.fdopen(descriptor, "rb", closefd=False) as stream:
-            yield from chain.from_iterable(read_batches(stream, reader))
+            for line in chain.from_iterable(read_batches(stream, reader)):
+                yield with_decided_numbers(line, decimals)
     except InvalidCommandError as error:
         raise WrongUsageError(f"{name}: {error}; nothing was submitted") from error
+    _tell_notes(name, reader)
+
+
+def _tell_notes(name: str, reader: OrderFileReader) -> None:
     for note in reader.notes:
         tell(f"{name}, {note}")
 
@@ -166,6 +179,7 @@ def read_commands(path: Path, *, symbol: str, account: str) -> list[Command]:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
     except InvalidCommandError as error:
         raise ConfigError(f"{place}: {error}") from error
+    _tell_notes(str(path), reader)
     return commands
 
 

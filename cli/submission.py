@@ -56,6 +56,7 @@ def submit_and_report(
     from raftbook.json_format import KeptConditions, command_from_fields
     from raftbook.vocabulary.commands import COMMANDS
 
+    fields = with_plain_numbers(fields, access)
     if "reference" in fields:
         fields = {**fields, "reference": fields["reference"] or new_client_order_id()}
     op = next(op for op, known in COMMANDS.items() if known is kind)
@@ -73,6 +74,14 @@ def submit_and_report(
         then = f"{remedy or 'check `raftbook cluster status`'}; then {_submit_again(document)}"
         tell(f"the outcome of {submission} is unknown after {wait_s:g} s; {then}")
         raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
+
+
+def with_plain_numbers(fields: Json, access: Access) -> dict[str, Any]:
+    """Asks a node what a number such as `1,500` means, if the fields have one."""
+    from cli.decimals import decimals_at
+    from raftbook.json_format.typed_numbers import decided_numbers
+
+    return {**fields, **decided_numbers(fields, decimals_at(access))}
 
 
 def new_client_order_id() -> str:

@@ -159,6 +159,8 @@ PURE_STANDARD_LIBRARY = {
     "struct",
     "types",
     "typing",
+    "xml",
+    "zipfile",  # Only on bytes in memory.
     "zlib",
 }
 """No clock, randomness, files, sockets, threads, processes, logging or environment among them."""

@@ -10,6 +10,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
+from raftbook.json_format.typed_numbers import doubt_about
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
 
 MAX_NUMBER_CHARACTERS: Final = 64
@@ -36,7 +37,7 @@ def parse_number(text: bytes, lowest: int) -> Number | str:
     if match is None:
         # msgspec does not check Raw values, so the bytes may not be valid UTF-8.
         written = text.decode(errors="replace").strip('"')
-        return f"{shown(written)} is not a decimal number"
+        return doubt_about(written) or f"{shown(written)} is not a decimal number"
     _, sign, whole, fraction, exponent = match.groups()
     decimals = len(fraction) if fraction else 0
     mantissa = int(whole + fraction) if fraction else int(whole)

@@ -9,6 +9,8 @@ from typing import Final
 
 import msgspec
 
+from raftbook.json_format.typed_numbers import CURRENCY_SIGNS, read_number, shown_mark
+
 _OTHER_NAMES: Final[Mapping[str, str]] = {
     "op": "operation",
     "symbol": "ticker instrument contract market pair product product_id security",
@@ -50,7 +52,6 @@ NUMBERS: Final = frozenset({"price", "quantity", "spend", "stop_price", "display
 
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 """Control characters, except for tabs and line ends, which cells of a table may have."""
-_GROUPED: Final = re.compile(r"[0-9]{1,3}(,[0-9]{3})+(\.[0-9]+)?")
 
 
 def _plain(text: str) -> str:
@@ -76,11 +77,12 @@ def field_named(name: str) -> str | None:
 
 
 @lru_cache(4096)
-def value_of(field: str, text: str) -> str:
-    """The value that raftbook has for `text`, or `text` itself if it is not known."""
+def value_of(field: str, text: str, mark: str = "") -> str:
+    """The value that raftbook has for `text`, or `text` itself if it is not known. For `mark`, see `read_number`."""
     if field in NUMBERS:
-        amount = text.strip().lstrip("$€£¥").strip()
-        return amount.replace(",", "") if _GROUPED.fullmatch(amount) else amount
+        # `$100` is an amount to spend. It must not become 100 shares.
+        is_money = field.endswith("quantity") and any(sign in text for sign in CURRENCY_SIGNS)
+        return text if is_money else read_number(text, mark=mark)
     return _VALUES.get(field, {}).get(_plain(text), text)
 
 
@@ -126,6 +128,8 @@ def _own_value(field: str, raw: msgspec.Raw) -> msgspec.Raw:
         value = str(msgspec.json.decode(raw, type=str | int))
     except (msgspec.DecodeError, UnicodeError):
         return raw
+    if field in NUMBERS and shown_mark(value) == ",":
+        return raw  # JSON has the decimal point in every country.
     own = _ONLY_RESTS if _plain(value) == _plain(_ONLY_RESTS) else value_of(field, value)
     return raw if own == value else _raw(own)
 

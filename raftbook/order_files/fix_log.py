@@ -6,8 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from raftbook.errors import InvalidCommandError
 from raftbook.json_format.spellings import value_of
-from raftbook.order_files.lines import LineFormat
+from raftbook.order_files.lines import Fields, LineFormat
 
 _BEGIN: Final = "8=FIX"
 _SEPARATOR: Final = re.compile(r"\x01|\^A|\||;")
@@ -28,6 +29,7 @@ _ORDER_FIELDS: Final[Mapping[str, str]] = {
 _REPLACE_FIELDS: Final = ("1", "38", "44", "99", "111", "1138")
 _WITHOUT_INITIATING: Final = "6"
 """The value of ExecInst (18) for "participate, don't initiate"."""
+_ALL_OR_NONE: Final = "G"
 
 
 def is_fix(line: bytes) -> bool:
@@ -44,24 +46,27 @@ class FixLog(LineFormat):
         super().__init__(notes, defaults)
         self._first_ids: dict[str, str] = {}
 
-    def _command(self, text: bytes) -> dict[str, object] | None:
+    def _commands(self, text: bytes) -> list[Fields]:
         _, begin, message = text.decode(errors="replace").partition(_BEGIN)
         # A message has one separator. The others may be part of values.
         separator = _SEPARATOR.search(message)
         parts = (begin + message).split(separator[0] if separator else "\x01")
         tags = dict(part.split("=", 1) for part in parts if "=" in part)
         kind, name = tags.get("35"), tags.get("11", "")
+        instructions = tags.get("18", "").split()
+        if kind in ("D", "G") and (_ALL_OR_NONE in instructions or tags.get("110", "").strip("0.")):
+            raise InvalidCommandError("raftbook has no orders with MinQty (110) or all-or-none (18=G); remove the tag")
         if kind == "D":
-            is_passive = _WITHOUT_INITIATING in tags.get("18", "").split()
-            return {"op": "new", **self._fields(tags, _ORDER_FIELDS), **({"post_only": True} if is_passive else {})}
+            passive = {"post_only": True} if _WITHOUT_INITIATING in instructions else {}
+            return [{"op": "new", **self._fields(tags, _ORDER_FIELDS), **passive}]
         original = tags.get("41", "")
         order = self._first_ids.get(original, original)
         if kind == "F":
-            return {"op": "cancel", **self._fields(tags, ("1",)), "client_order_id": order}
+            return [{"op": "cancel", **self._fields(tags, ("1",)), "client_order_id": order}]
         if kind == "G":
             self._first_ids[name] = order
-            return {"op": "replace", **self._fields(tags, _REPLACE_FIELDS), "client_order_id": order}
-        return None
+            return [{"op": "replace", **self._fields(tags, _REPLACE_FIELDS), "client_order_id": order}]
+        return []
 
     def _fields(self, tags: Mapping[str, str], wanted: Mapping[str, str] | tuple[str, ...]) -> dict[str, str]:
         return {_ORDER_FIELDS[tag]: value_of(_ORDER_FIELDS[tag], tags[tag]) for tag in wanted if tags.get(tag)}

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
 from raftbook.errors import InvalidCommandError
+from raftbook.json_format import fields_from_json, value_of_field
+from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, decimal_text
+from raftbook.json_format.typed_numbers import Decimals, decided_numbers
+
+Fields: TypeAlias = Mapping[str, object]
+"""Those of one command."""
 
 MAX_LINE_BYTES: Final = 1 << 16
 """Far above any command. A longer line counts as one that cannot be read, so that memory stays bounded."""
@@ -26,25 +32,52 @@ class Line(NamedTuple):
     fault: str = ""
 
 
-def command_line(number: int, fields: Mapping[str, object], defaults: Mapping[str, str]) -> Line:
+def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Line:
     """`defaults` fill in what the file lacks. Only new orders get the symbol; others are found by their ids."""
     if fields["op"] != "new":
         defaults = {name: value for name, value in defaults.items() if name == "account"}
     return Line(number, msgspec.json.encode({**defaults, **fields}))
 
 
+_MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9],[0-9]{3}")
+
+
+def with_decided_numbers(line: Line, decimals: Callable[[], Decimals]) -> Line:
+    """The line without the numbers that its file leaves in doubt, such as `1,500`, as far as `decimals` decide them."""
+    if line.text is None or _MAY_BE_IN_DOUBT.search(line.text) is None:
+        return line
+    try:
+        fields = fields_from_json(line.text)
+    except InvalidCommandError:
+        return line  # The reader of its command reports this.
+    decided = decided_numbers({name: value_of_field(raw) for name, raw in fields.items()}, decimals)
+    return line._replace(text=msgspec.json.encode(fields | decided)) if decided else line
+
+
+def whole_number(column: str, text: str) -> int:
+    """A size or a price of recorded order flow."""
+    if not (text.isascii() and text.isdigit()) or len(text) > MAX_NUMBER_CHARACTERS or int(text) == 0:
+        raise InvalidCommandError(f"{column} is {text!r}; expected a whole number above zero")
+    return int(text)
+
+
+def price_text(units: str, decimals: int) -> str:
+    """The price of recorded order flow that has this many units of 10**-`decimals`."""
+    return decimal_text(whole_number("price", units), decimals)
+
+
 class JsonLines:
     """One JSON object per line, unchanged. Empty lines are skipped."""
 
-    def take(self, line: Line) -> Line | None:
-        return line if line.text is None or line.text.strip() else None
+    def take(self, line: Line) -> Sequence[Line]:
+        return (line,) if line.text is None or line.text.strip() else ()
 
     def finish(self) -> None:
         """Raises InvalidCommandError if there was no command at all."""
 
 
 class LineFormat(JsonLines, ABC):
-    """Another form in which each line holds one command."""
+    """Another form in which each line stands for commands, usually for one."""
 
     _skipped: str
     """The note about lines without a command."""
@@ -56,18 +89,18 @@ class LineFormat(JsonLines, ABC):
         self._others = 0
 
     @abstractmethod
-    def _command(self, text: bytes) -> Mapping[str, object] | None:
-        """The fields of the command; None if the line holds none."""
+    def _commands(self, text: bytes) -> Sequence[Fields]:
+        """Raises InvalidCommandError if the line cannot be read."""
 
-    def take(self, line: Line) -> Line | None:
+    def take(self, line: Line) -> Sequence[Line]:
         if line.text is None or not line.text.strip():
             return super().take(line)
         try:
-            fields = self._command(line.text)
+            commands = self._commands(line.text)
         except InvalidCommandError as error:
-            return Line(line.number, None, str(error))
-        self._others += fields is None
-        return None if fields is None else command_line(line.number, fields, self._defaults)
+            return [Line(line.number, None, str(error))]
+        self._others += not commands
+        return [command_line(line.number, fields, self._defaults) for fields in commands]
 
     def finish(self) -> None:
         if self._others:

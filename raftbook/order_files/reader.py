@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -10,11 +12,18 @@ import msgspec
 from raftbook.errors import InvalidCommandError
 from raftbook.order_files.fix_log import FixLog, is_fix
 from raftbook.order_files.lines import MAX_LINE_BYTES, JsonLines, Line, LineSplitter, objects_of
+from raftbook.order_files.market_data import refuse_binary, refuse_by_line, refuse_by_names
 from raftbook.order_files.order_flow import flow_of
-from raftbook.order_files.tables import Table, may_be_workbook, names_columns, rows_of_text, rows_of_workbook
+from raftbook.order_files.rows import MOST_ROWS_BEFORE_NAMES, names_columns, sheet_of_text
+from raftbook.order_files.tables import Table
 from raftbook.order_files.unpacking import Unpacker
+from raftbook.order_files.workbooks import may_be_workbook, sheet_of_workbook
 
 _WHITE_SPACE: Final = b" \t\r\n"
+_FILLED_LINE: Final = re.compile(rb"(\S[^\n]*)(\n?)")
+_ARRAY: Final = re.compile(rb"\[\s*([{\]]|$)")
+_ARRAY_OF_ARRAYS: Final = re.compile(rb"\s*\[\s*\[")
+_fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 class OrderFileReader:
@@ -28,8 +37,8 @@ class OrderFileReader:
     def __init__(self, defaults: Mapping[str, str] | None = None, *, is_live: bool = False) -> None:
         """`defaults`: fields that the file may not hold, such as the symbol of recorded order flow.
 
-        `is_live`: somebody waits for the answer to each line. So an unknown first line counts as wrong JSON, not as the
-        title of a table.
+        `is_live`: somebody may wait for the answer to each line. So input of no known format counts as lines of wrong
+        JSON, and empty input is no error.
         """
         self.notes: list[str] = []
         """Sentences about what was skipped; complete after `finish`."""
@@ -57,7 +66,7 @@ class OrderFileReader:
         if self._whole is not None:
             return self._read_whole(b"".join(self._whole))
         assert self._format is not None
-        lines += filter(None, map(self._format.take, self._splitter.finish()))
+        lines += [taken for line in self._splitter.finish() for taken in self._format.take(line)]
         self._format.finish()
         return lines
 
@@ -66,44 +75,79 @@ class OrderFileReader:
             self._whole.append(text)
             return []
         if self._format is not None:
-            return [*filter(None, map(self._format.take, self._splitter.feed(text)))]
+            return [taken for line in self._splitter.feed(text) for taken in self._format.take(line)]
         self._begun += text
         return self._begin()
 
     def _begin(self, *, is_all: bool = False) -> list[Line]:
-        """Recognises the format as soon as the first line that is not empty is complete."""
-        first, end, _ = self._begun.lstrip(_WHITE_SPACE).partition(b"\n")
-        # A line that is too long for a command need not be whole, so that memory stays bounded.
-        is_whole_line = is_all or bool(end) or len(first) > MAX_LINE_BYTES
-        is_workbook = may_be_workbook(self._begun)
-        if not (is_whole_line or is_workbook):
+        """Reads what has come, as soon as a line shows the format. Lines before that one may be titles."""
+        refuse_binary(self._begun)
+        if may_be_workbook(self._begun):
+            self._whole = []
+        elif not self._recognise(is_all):
             return []
         text, self._begun = self._begun, b""
-        if is_workbook or self._begins_document(first):
-            self._whole = []
-        elif first.startswith(b"{"):
-            self._format = JsonLines()
-        elif is_fix(first):
-            self._format = FixLog(self.notes, self._defaults)
-        else:
-            self._format = flow_of(first, self.notes, self._defaults)
-            if self._format is None and self._is_live and not names_columns(first):
-                self._format = JsonLines()
-            elif self._format is None:
-                self._whole = []
         return self._take(text)
+
+    def _recognise(self, is_all: bool) -> bool:
+        """Chooses the format. Returns False if that needs more lines."""
+        found = list(islice(_FILLED_LINE.finditer(self._begun), MOST_ROWS_BEFORE_NAMES))
+        # A line that is too long for a command need not be whole, so that memory stays bounded.
+        lines = [line[1].rstrip() for line in found if line[2] or is_all or len(line[1]) > MAX_LINE_BYTES]
+        if lines and self._begins_document(lines[0]):
+            self._whole = []
+            return True
+        for place, line in enumerate(lines):
+            if line.startswith(b"{"):
+                _refuse_market_data(line)
+                self._format = JsonLines()
+            elif is_fix(line):
+                self._format = FixLog(self.notes, self._defaults)
+            elif place == 0:
+                self._format = flow_of(line, self.notes, self._defaults)
+            if self._format is None and names_columns(line[:MAX_LINE_BYTES]):
+                self._whole = []
+            if self._format is not None or self._whole is not None:
+                return True
+        if not (is_all or len(lines) == MOST_ROWS_BEFORE_NAMES or any(len(line[1]) > MAX_LINE_BYTES for line in found)):
+            return False
+        for line in lines:
+            refuse_by_line(line[:MAX_LINE_BYTES])
+        if self._is_live:
+            self._format = JsonLines()
+        else:
+            self._whole = []
+        return True
 
     def _begins_document(self, first: bytes) -> bool:
         """Whether this is the beginning of JSON over several lines, or of an array."""
-        if self._is_live:
-            return first.rstrip(_WHITE_SPACE) in (b"[", b"{") or first.startswith(b"[{")
-        return first.startswith(b"[") or (first.startswith(b"{") and not _is_whole_object(first))
+        if not first.startswith(b"{"):
+            return _ARRAY.match(first) is not None and not (self._is_live and first == b"[]")
+        # On a pipe, a line that merely breaks off is answered at once.
+        return first.endswith((b"{", b"[", b",", b":")) if self._is_live else not _is_whole_object(first)
 
     def _read_whole(self, text: bytes) -> list[Line]:
-        if text.lstrip(_WHITE_SPACE).startswith((b"{", b"[")):
-            return list(objects_of(text))
-        rows = rows_of_workbook(text, self.notes) if may_be_workbook(text) else rows_of_text(text)
-        return list(Table(rows, self.notes, self._defaults).lines())
+        if _ARRAY_OF_ARRAYS.match(text):
+            refuse_by_line(text[:MAX_LINE_BYTES])
+        first = text.lstrip(_WHITE_SPACE).partition(b"\n")[0]
+        if first.startswith(b"{") or _ARRAY.match(first):
+            lines = list(objects_of(text))
+            if lines:
+                _refuse_market_data(lines[0].text or b"")
+            elif not self._is_live:
+                raise InvalidCommandError("the array is empty; it has no orders")
+            return lines
+        sheet = sheet_of_workbook(text, self.notes) if may_be_workbook(text) else sheet_of_text(text)
+        return list(Table(sheet, self.notes, self._defaults).lines())
+
+
+def _refuse_market_data(first_object: bytes) -> None:
+    try:
+        fields = _fields_decoder.decode(first_object)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return  # The reader of its command reports this.
+    if "op" not in fields:
+        refuse_by_names(fields)
 
 
 def _is_whole_object(line: bytes) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from raftbook.errors import InvalidCommandError
-from raftbook.order_files.tables import may_be_workbook
+from raftbook.order_files.workbooks import may_be_workbook
 
 if TYPE_CHECKING:
     Step = Callable[[bytes, bool], bytes]

@@ -21,7 +21,7 @@ from raftbook.gateway import make_app
 from raftbook.json_format import command_from_json
 from raftbook.order_files import OrderFileReader
 from raftbook.state_machine import StateMachine
-from tests.order_files.test_forms import workbook
+from tests.order_files.made_workbooks import workbook
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order
 from tests.support.strategies import client_order_ids
@@ -71,7 +71,7 @@ async def test_an_id_is_the_same_on_its_whole_way(http, service, name):
         with contextlib.redirect_stdout(io.StringIO()) as sheet:
             print_orders([listed])
         rows = [row[:12] for row in csv.reader(sheet.getvalue().splitlines())]
-        for file in (sheet.getvalue().encode(), workbook(rows)):
+        for file in (sheet.getvalue().encode(), workbook({"Orders": rows})):
             (command,) = read_file(file)
             assert (command.account, command.client_order_id) == (account, name)
         fix = f"8=FIX.4.4\x0135=D\x0111={name}\x0155=ACME\x0154=1\x0138=5\x0140=2\x0144=100.25\x0110=000\x01\n"

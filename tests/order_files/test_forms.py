@@ -5,9 +5,6 @@ from __future__ import annotations
 import gzip
 import json
 import tracemalloc
-from io import BytesIO
-from xml.sax.saxutils import escape
-from zipfile import ZipFile
 
 import pytest
 
@@ -15,6 +12,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.json_format import command_from_json
 from raftbook.order_files import OrderFileReader
 from raftbook.order_files.lines import MAX_LINE_BYTES
+from tests.order_files.made_workbooks import workbook
 
 ALICE = {"op": "new", "symbol": "ACME", "side": "buy", "quantity": "100", "price": "99.50", "account": "alice"}
 BOB = {"op": "new", "symbol": "ACME", "side": "sell", "quantity": "1500", "price": "100.25", "account": "bob"}
@@ -22,10 +20,12 @@ JSON_LINES = "".join(f"{json.dumps(order)}\n" for order in (ALICE, BOB))
 TABLE = 'Symbol,Side,Qty,Price,Account\nACME,Buy,100,99.50,alice\nACME,SELL,"1,500",$100.25,bob\n'
 
 
-def read(data: bytes | str, chunk_bytes: int = 1 << 16, **defaults: str) -> tuple[list[dict], list[str]]:
+def read(
+    data: bytes | str, chunk_bytes: int = 1 << 16, *, is_live=False, **defaults: str
+) -> tuple[list[dict], list[str]]:
     """The commands of a file, and the notes about it. Each line has to be a command that the engine can read."""
     data = data.encode() if isinstance(data, str) else data
-    reader = OrderFileReader(defaults)
+    reader = OrderFileReader(defaults, is_live=is_live)
     lines = [line for at in range(0, len(data), chunk_bytes) for line in reader.feed(data[at : at + chunk_bytes])]
     lines += reader.finish()
     for line in lines:
@@ -99,69 +99,82 @@ def test_titles_empty_rows_totals_and_columns_without_meaning_are_passed_over_an
     )
 
 
-@pytest.mark.parametrize(
-    ("rows", "quantity", "price"),
-    [
-        ("ACME;buy;1.500;99,50", "1500", "99.50"),
-        ("ACME;buy;1500;1.234,5", "1500", "1234.5"),
-        ("ACME;buy;1,500;99.50", "1500", "99.50"),
-        ("ACME;buy;1 500;99.5", "1500", "99.5"),
-        ("ACME;buy;0,125;7", "0.125", "7"),
-        ("ACME;buy;1;101.125\nACME;buy;1;101.25", "1", "101.125"),
-    ],
-)
-def test_a_file_shows_what_its_points_and_commas_mean(rows, quantity, price):
-    first = read(f"symbol;side;quantity;price\n{rows}\n")[0][0]
-    assert (first["quantity"], first["price"]) == (quantity, price)
-
-
-def test_a_number_that_can_mean_two_is_asked_about():
+def faults(data: bytes | str) -> list[tuple[int, str]]:
+    """The lines of a file that cannot be read, and why."""
     reader = OrderFileReader()
-    lines = reader.feed(b"symbol,side,quantity,price\nACME,buy,1.000,99.50\n") + reader.finish()
-    assert [(line.number, line.text, line.fault) for line in lines] == [
-        (2, None, "column 'quantity': '1.000' can mean 1000 or 1; write it as one of these two")
+    lines = reader.feed(data.encode() if isinstance(data, str) else data) + reader.finish()
+    return [(line.number, line.fault) for line in lines if line.text is None]
+
+
+def test_a_symbol_may_be_called_sum():
+    orders, notes = read("symbol,side,qty,price\nSUM,buy,1,2\nSum,,1,\n")
+    assert ([order["symbol"] for order in orders], notes) == (["SUM"], ["line 3 skipped: a total"])
+
+
+def test_a_comma_without_quotes_does_not_cut_off_the_decimals():
+    assert faults("symbol,side,qty,price\nACME,buy,100,99,50\nACME,buy,100,99,,\n") == [
+        (2, "the row has more cells than the 4 column names; put a value in quotes if it contains ','")
     ]
 
 
-SHEET = "http://schemas.openxmlformats.org/spreadsheetml/2006/main"
-RELATION = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
-PACKAGE = "http://schemas.openxmlformats.org/package/2006/relationships"
+@pytest.mark.parametrize("error", ["#N/A", "#REF!", "#NAME?", "#DIV/0!", "#WERT!", "#####", "Err:502"])
+def test_an_error_that_a_spreadsheet_wrote_into_csv_is_no_value(error):
+    assert faults(f"symbol,side,qty,price,ClOrdID\nACME,buy,1,2,{error}\n") == [
+        (2, f"cell E2 (column 'ClOrdID') holds the error {error}; correct it")
+    ]
 
 
-def workbook(rows: list[list[str | float]]) -> bytes:
-    """The least that spreadsheets open."""
-
-    def cell(value: str | float) -> str:
-        if isinstance(value, str):
-            return f'<c t="inlineStr"><is><t>{escape(value)}</t></is></c>'
-        return f"<c><v>{value}</v></c>"
-
-    table = "".join(f"<row>{''.join(map(cell, row))}</row>" for row in rows)
-    files = {
-        "_rels/.rels": f'<Relationships xmlns="{PACKAGE}"><Relationship Id="r1" Type="{RELATION}/officeDocument" '
-        'Target="xl/workbook.xml"/></Relationships>',
-        "xl/_rels/workbook.xml.rels": f'<Relationships xmlns="{PACKAGE}"><Relationship Id="r1" '
-        f'Type="{RELATION}/worksheet" Target="worksheets/sheet1.xml"/></Relationships>',
-        "xl/workbook.xml": f'<workbook xmlns="{SHEET}" xmlns:r="{RELATION}"><sheets>'
-        '<sheet name="Orders" sheetId="1" r:id="r1"/></sheets></workbook>',
-        "xl/worksheets/sheet1.xml": f'<worksheet xmlns="{SHEET}"><sheetData>{table}</sheetData></worksheet>',
-    }
-    data = BytesIO()
-    with ZipFile(data, "w") as archive:
-        for name, text in files.items():
-            archive.writestr(name, f'<?xml version="1.0"?>{text}')
-    return data.getvalue()
+@pytest.mark.parametrize(
+    ("column", "values", "ids"),
+    [
+        ("BasketTag", ["Basket", "Basket"], [None, None]),
+        ("BasketTag", ["Basket"], [None]),
+        ("Note", ["Monday", "Monday"], [None, None]),
+        ("Note", ["a-1", "a-2"], ["a-1", "a-2"]),
+    ],
+)
+def test_order_ref_is_a_label_in_a_basket_and_where_it_repeats(column, values, ids):
+    rows = "".join(f"BUY,100,ACME,STK,LMT,99.50,Basket,,{value}\n" for value in values)
+    orders, notes = read(f"Action,Quantity,Symbol,SecType,OrderType,LmtPrice,{column},Profile,OrderRef\n{rows}")
+    assert [order.get("client_order_id") for order in orders] == ids
+    assert ("column 'OrderRef' skipped: it holds labels, not ids of orders" in notes) == (ids[0] is None)
 
 
-@pytest.mark.parametrize(("price", "text"), [(99.125, "99.1250"), (99.25, "99.25"), (1.5, "1.5"), (2.0, "2")])
-def test_a_workbook(price, text):
-    data = workbook([["Symbol", "Side", "Qty", "Price", "Account"], ["ACME", "Buy", 100, price, "alice"]])
-    assert read(data, 1000) == ([{**ALICE, "price": text}], [])
+@pytest.mark.parametrize("tag", ["110=50", "18=6 G"])
+def test_a_condition_of_a_fix_order_is_not_dropped(tag):
+    ((_, fault),) = faults(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|{tag}|\n")
+    assert "MinQty (110) or all-or-none" in fault
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        f"Orders of 18 December\n\n{TABLE}",
+        f"[Orders]\n{TABLE}",
+        f"[ {json.dumps(ALICE)},\n{json.dumps(BOB)} ]",
+        "".join(json.dumps(order).replace(", ", ",\n") for order in (ALICE, BOB)),
+        "Log of Monday\n[10:30] 8=FIX.4.4|35=D|11=1|55=ACME|54=1|38=1|44=2|\n8=FIX.4.4|35=F|41=1|\n",
+        gzip.compress(f"Title\n{TABLE}".encode("utf-16"), mtime=0),
+        workbook({"Orders": [["Symbol", "Side", "Qty"], ["ACME", "Buy", 1], ["ACME", "Buy", 2]]}),
+    ],
+    ids=["title", "title in brackets", "array", "objects", "fix", "gzip", "workbook"],
+)
+@pytest.mark.parametrize("chunk_bytes", [5, 1 << 16])
+def test_a_pipe_reads_all_that_a_file_does(data, chunk_bytes):
+    orders, notes = read(data, chunk_bytes, is_live=True)
+    assert len(orders) == 2
+    assert (orders, notes) == read(data)
+
+
+def test_a_line_that_is_no_title_after_all_is_answered_with_the_first_command():
+    reader = OrderFileReader(is_live=True)
+    assert reader.feed(b"hello\n") == []
+    assert [line.text for line in reader.feed(b"{}\n")] == [b"hello", b"{}"]
 
 
 def test_an_order_may_say_what_it_spends():
-    spending = {"op": "new", "symbol": "ACME", "side": "buy", "spend": "1500"}
-    assert read('symbol,side,Quote Order Qty\nACME,BUY,"$1,500"\n')[0] == [spending]
+    spending = {"op": "new", "symbol": "ACME", "side": "buy", "spend": "1500.00"}
+    assert read('symbol,side,Quote Order Qty\nACME,BUY,"$1,500.00"\n')[0] == [spending]
     (order,) = read("8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|152=1500|40=1|1=alice|\n")[0]
     assert (order["spend"], "quantity" in order) == ("1500", False)
 
@@ -216,17 +229,6 @@ def test_lobster_messages():
     )
 
 
-def test_databento_tells_a_fill_and_then_takes_it_off_the_order():
-    rows = ["A,B,99.5,100,7", "T,A,99.5,30,0", "F,B,99.5,30,7", "C,B,99.5,30,7", "C,B,99.5,70,7", "R,N,,0,0"]
-    text = "ts_event,action,side,price,size,order_id,symbol\n"
-    text += "".join(f"2026-06-01T13:30:00.{place}Z,{row},ACME\n" for place, row in enumerate(rows))
-    assert read(text)[0] == [
-        new("7", "buy", "99.5", "100"),
-        new("t.13:30:00.1Z"[-12:], "sell", "99.5", "30", "ioc") | {"client_order_id": "t.3:30:00.1Z"},
-        {"op": "replace", "client_order_id": "7", "quantity": "30"},
-    ]
-
-
 @pytest.mark.parametrize(
     ("data", "words"),
     [
@@ -239,9 +241,10 @@ def test_databento_tells_a_fill_and_then_takes_it_off_the_order():
         (b"hello\nworld\n", "there is no row with the column names"),
         (b'symbol,side,quantity\nACME,"buy,1\nACME,buy,1\n', "line 2: a quote is opened but not closed"),
         (b"symbol;Seite;Menge;price\nACME;Kauf;1;2\n", "unknown columns 'Seite', 'Menge'"),
-        (b"Trade ID,Symbol,Side,Qty,Price,Fee\n1,ACME,buy,1,2,0\n", "belongs to a list of trades"),
+        (b"Trade ID,Symbol,Side,Qty,Price,Fee\n1,ACME,buy,1,2,0\n", "holds a list of trades, not orders"),
         (b"symbol,side,qty,quantity\nACME,buy,1,2\n", "two columns hold the quantity"),
         (b'[{"op":"tick"},\n{"op":"tick"', "object that begins in line 2 does not end"),
+        (b"[]", "the array is empty"),
         (b'[{"op":"tick"},\nhello]', "line 2: expected a JSON object"),
     ],
 )

@@ -1,0 +1,96 @@
+"""The rows of a table, and how to get them from text with a delimiter between the columns."""
+
+from __future__ import annotations
+
+import csv
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
+from types import MappingProxyType
+from typing import Final, NamedTuple
+
+from raftbook.errors import InvalidCommandError
+from raftbook.json_format.spellings import field_named
+
+DELIMITERS: Final = ",;\t|"
+MOST_ROWS_BEFORE_NAMES: Final = 50
+_FEWEST_KNOWN_NAMES: Final = 2
+_MOST_NOTED: Final = 5
+
+
+class Row(NamedTuple):
+    """In a workbook, `numbers` are the places of the cells that hold no text, and `faults` says why others are lost."""
+
+    number: int
+    cells: list[str]
+    numbers: frozenset[int] = frozenset()
+    faults: Mapping[int, str] = MappingProxyType({})
+
+    def cell(self, place: int) -> str:
+        # An apostrophe in front keeps spreadsheets from taking text for a number or a formula.
+        return self.cells[place].removeprefix("'") if place < len(self.cells) else ""
+
+
+class Sheet(NamedTuple):
+    """Each call of `rows` begins at the first row. Empty rows are left out."""
+
+    rows: Callable[[], Iterator[Row]]
+    delimiter: str = ""
+    hides_errors: bool = False
+    """Whether a cell with an error looks empty."""
+
+    def names(self) -> Row | None:
+        """The row with the names of the columns."""
+        best = max(islice(self.rows(), MOST_ROWS_BEFORE_NAMES), key=lambda row: _known_names(row.cells), default=None)
+        return best if best is not None and _known_names(best.cells) >= _FEWEST_KNOWN_NAMES else None
+
+
+def plain_name(name: str) -> str:
+    return "".join(filter(str.isalnum, name.casefold()))
+
+
+def skipped(numbers: Sequence[int], why: str) -> list[str]:
+    """The note about these lines, if there are any."""
+    named = ", ".join(map(str, numbers[:_MOST_NOTED]))
+    more = f" and {len(numbers) - _MOST_NOTED:,} more" if len(numbers) > _MOST_NOTED else ""
+    return [f"{'line' if len(numbers) == 1 else 'lines'} {named}{more} skipped: {why}"] if numbers else []
+
+
+def names_columns(line: bytes) -> bool:
+    """Whether a table can begin with this line."""
+    text = line.decode(errors="replace")
+    return _known_names(text.split(_delimiter([text]))) >= _FEWEST_KNOWN_NAMES
+
+
+def sheet_of_text(text: bytes) -> Sheet:
+    try:
+        decoded = text.decode()
+    except UnicodeDecodeError:
+        decoded = text.decode("cp1252", errors="replace")  # What Excel on Windows saves as plain CSV.
+    lines = decoded.split("\n")
+    delimiter = _delimiter(lines)
+
+    def rows() -> Iterator[Row]:
+        reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True)
+        number = 0
+        try:
+            for cells in reader:
+                number = reader.line_num
+                if any(stripped := [cell.strip() for cell in cells]):
+                    yield Row(number, stripped)
+        except csv.Error as error:
+            detail = f"line {number + 1}: a quote is opened but not closed ({error}); correct the line"
+            raise InvalidCommandError(detail) from error
+
+    return Sheet(rows, delimiter)
+
+
+def _delimiter(lines: Sequence[str]) -> str:
+    """The delimiter that gives the most known column names in one line."""
+    first = lines[:MOST_ROWS_BEFORE_NAMES]
+    return max(
+        DELIMITERS, key=lambda delimiter: max((_known_names(line.split(delimiter)) for line in first), default=0)
+    )
+
+
+def _known_names(cells: Iterable[str]) -> int:
+    return sum(field_named(cell) is not None for cell in cells)

@@ -1,0 +1,170 @@
+"""A number with two readings is decided by its file or by decimals, or refused with both, wherever it is typed."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+
+import httpx
+import pytest
+from typer.testing import CliRunner
+
+from cli.main import app
+from raftbook.errors import InvalidCommandError
+from raftbook.json_format.typed_numbers import read_number
+from tests.cli.served_node import served_node
+from tests.cli.test_match import match
+from tests.order_files.test_forms import faults, read
+
+BOTH = "'1,085' can mean 1085 or 1.085; write 1085 or 1.0850"
+ETH = {"symbol": "ETH", "price_decimals": 3, "quantity_decimals": 3}
+
+
+@pytest.mark.parametrize(
+    ("text", "known", "number"),
+    [
+        ("$1,500.25", {}, "1500.25"),
+        ("1.500,25 €", {}, "1500.25"),
+        ("99,50", {}, "99.50"),
+        ("0,125", {"decimals": 0}, "0.125"),
+        ("1234,567", {"decimals": 0}, "1234.567"),
+        ("1,000,000", {}, "1000000"),
+        ("1,00,000", {}, "100000"),
+        ("1'085", {}, "1085"),
+        ("1.085", {"decimals": 0}, "1.085"),
+        ("1.085", {"mark": ","}, "1085"),
+        ("1,085", {"mark": ",", "decimals": 0}, "1.085"),
+        ("1,085", {"mark": "."}, "1085"),
+        ("1,085", {"decimals": 2}, "1085"),
+        *((text, {"decimals": 3}, text) for text in ("1,085", "1.2.3", "12,34.5", "1,23,4", "1 5", "1$5", "1,000 000")),
+    ],
+)
+def test_the_rule(text, known, number):
+    assert read_number(text, **known) == number
+
+
+class TestInTables:
+    @pytest.mark.parametrize(
+        ("rows", "quantity", "price"),
+        [
+            ("ACME;buy;1.500;99,50", "1500", "99.50"),
+            ("ACME;buy;1500;1.234,5", "1500", "1234.5"),
+            ("ACME;buy;1,500;99.50", "1500", "99.50"),
+            ("ACME;buy;1.125;99.50", "1.125", "99.50"),
+            ("ACME;buy;1 500;99.5", "1500", "99.5"),
+            ("ACME;buy;0,125;1,085", "0.125", "1.085"),
+            ("ACME;buy;1;101.125\nACME;buy;1;101.25", "1", "101.125"),
+            ("ACME;buy;1;1,085\nACME;buy;0.5;1,1", "1", "1.085"),
+        ],
+    )
+    def test_other_numbers_decide(self, rows, quantity, price):
+        first = read(f"symbol;side;quantity;price\n{rows}\n")[0][0]
+        assert (first["quantity"], first["price"]) == (quantity, price)
+
+    @pytest.mark.parametrize(
+        ("row", "fault"),
+        [
+            ("ACME;buy;100;1,085", f"column 'price': {BOTH}"),
+            ("ACME;buy;100;1.085", "column 'price': '1.085' can mean 1085 or 1.085; write 1085 or 1.0850"),
+            ("ACME;buy;1.000;99.50", "column 'quantity': '1.000' can mean 1000 or 1; write 1000 or 1"),
+        ],
+    )
+    def test_a_number_in_doubt_is_refused_and_the_advice_works(self, row, fault):
+        text = f"symbol;side;quantity;price\n{row}\n"
+        assert faults(text) == [(2, fault)]
+        written, *advised = re.search(r"'([0-9.,]+)' .* write (.*) or (.*)", fault).groups()
+        for number in advised:
+            assert number in read(text.replace(written, number))[0][0].values()
+
+    def test_a_list_that_raftbook_wrote_has_points(self):
+        names = "symbol,side,price,quantity,filled_quantity,leaves_quantity,visible_quantity,notional,status"
+        (order,), _ = read(f"{names}\nETH,buy,1.085,2.000,,,,,open\n")
+        assert (order["price"], order["quantity"]) == ("1.085", "2.000")
+
+    def test_money_is_no_quantity(self):
+        with pytest.raises(InvalidCommandError, match=r"quantity: '\$100' is not a decimal number"):
+            read("symbol,side,amount,price\nACME,buy,$100,5\n")
+
+
+def test_match_asks_its_own_instruments():
+    order = {"side": "buy", "price": "1", "qty": "1,085"}
+    events = match({"op": "add_instrument", **ETH}, {**order, "symbol": "ACME"}, {**order, "symbol": "ETH"})
+    assert events[-2]["quantity"] == "1085"
+    assert BOTH in events[-1]["detail"]
+
+
+@pytest.fixture(scope="module")
+def url():
+    assets = [{"op": "add_asset", "asset": asset, "decimals": decimals} for asset, decimals in (("BTC", 8), ("EUR", 2))]
+    with served_node({"op": "raise_level", "level": 3}, {"op": "add_instrument", **ETH}, *assets) as served:
+        yield served
+
+
+def run(url, words):
+    return CliRunner().invoke(app, [*words.split(), "--url", url])
+
+
+@pytest.mark.parametrize(
+    ("words", "shown"),
+    [
+        ("submit --symbol ACME --side buy --price 1 --quantity 1,085", '"quantity":"1085"'),
+        ("submit --symbol ACME --side buy --price 1,085 --quantity 1 --dry-run", '"price":"1085.00"'),
+        ("submit --symbol ETH --side buy --price 1.085 --quantity 0,5", '"quantity":"0.500"'),
+        ("deposit 1,085 EUR --account alice", '"amount":"1085.00"'),
+        ("account credit bob EUR 1,085", '"credit_limit":"1085.00"'),
+        ("instrument add B,price_decimals=2,quantity_decimals=0 --max-quantity 1,085", '"max_quantity":"1085"'),
+        ("trades ACME --limit 1,000", "[]"),
+    ],
+)
+def test_decimals_decide_options_and_arguments(url, words, shown):
+    result = run(url, words)
+    assert (result.exit_code, shown in result.stdout) == (0, True), result.output
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "submit --symbol ETH --side buy --price 1 --quantity 1,085",
+        "submit --symbol ETH --side buy --price 1,085 --quantity 1 --dry-run",
+        "submit --symbol ETH --side buy --spend 1,085",
+        "submit --symbol ETH --side buy --price 1 --quantity 1 --valid-for 1,085",
+        "replace --client-order-id x --quantity 1,085",
+        "deposit 1,085 BTC --account alice",
+        "withdraw 1,085 BTC --account alice",
+        "transfer 1,085 BTC --account alice --to bob",
+        "account credit bob BTC 1,085",
+        "instrument fees ACME --maker 0 --taker 1,085",
+    ],
+)
+def test_otherwise_both_readings_are_named(url, words):
+    result = run(url, words)
+    assert (result.exit_code, BOTH in result.stderr) == (2, True), result.output
+
+
+def test_http_names_both_readings(url):
+    order = {"symbol": "ETH", "side": "buy", "price": "1,085", "quantity": "1", "client_order_id": "h"}
+    assert BOTH in httpx.post(f"{url}/v1/orders", json=order).json()["detail"]
+
+
+TABLE = 'Monday\nsymbol,side,quantity,price\nACME,buy,"1,085",1\n'
+
+
+@pytest.mark.parametrize("more", ["", " --dry-run"])
+def test_decimals_decide_a_file(url, tmp_path, more):
+    file = tmp_path / "orders.csv"
+    file.write_text(TABLE)
+    assert json.loads(run(url, f"submit --file {file}{more}").stdout)["order"]["quantity"] == "1085"
+    file.write_text(TABLE.replace("ACME", "ETH"))
+    result = run(url, f"submit --file {file}{more}")
+    assert (result.exit_code != 0, BOTH in result.output) == (True, True)
+
+
+def test_decimals_decide_a_pipe_and_its_title_is_named(url):
+    source, sink = os.pipe()
+    os.write(sink, TABLE.encode())
+    os.close(sink)
+    result = run(url, f"submit --file /dev/fd/{source}")
+    os.close(source)
+    assert json.loads(result.stdout)["order"]["quantity"] == "1085"
+    assert "line 1 skipped: before the column names" in result.stderr
