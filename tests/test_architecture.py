@@ -37,6 +37,7 @@ HTTP_SERVER = ("raftbook.node.http_server", "raftbook.node.http_protocol", "raft
 HTTP_SERVER_PARTS = (
     "raftbook.node.websocket_protocol",
     "raftbook.node.client_quota",
+    "raftbook.node.request_head",
     "raftbook.node.config",
     "raftbook.security.client_addresses",
 )

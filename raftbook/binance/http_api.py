@@ -54,7 +54,7 @@ class HttpApi:
         await response(scope, receive, send)
 
     async def _answer(self, scope: Scope, receive: Receive, headers: dict[str, str]) -> bytes:
-        place = scope["method"], scope["path"]
+        place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
         request = self._requests.get(place)
         if request is None:
             raise BinanceError(UNSUPPORTED)

@@ -43,6 +43,7 @@ OUTSIDE: Final[Codes] = {
     426: ("upgrade_required",),
     429: ("busy",),
     431: ("header_too_large",),
+    501: ("not_implemented",),
     503: ("too_many_connections", "not_caught_up"),
 }
 

@@ -39,10 +39,10 @@ def answer_head(status: int, fields: Iterable[tuple[bytes, bytes]], *, is_last: 
     return b"\r\n".join([*lines, b"", b""])
 
 
-def last_answer(problem: ProblemError) -> bytes:
+def last_answer(problem: ProblemError, *, has_body: bool = True) -> bytes:
     """A whole answer, after which the connection is closed."""
     response = problem_response(problem)
-    return answer_head(problem.status, response.raw_headers, is_last=True) + bytes(response.body)
+    return answer_head(problem.status, response.raw_headers, is_last=True) + (bytes(response.body) if has_body else b"")
 
 
 class ServerState:

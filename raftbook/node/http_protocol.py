@@ -11,6 +11,7 @@
 | `write_timeout_s`, in which a client takes nothing of its answer | the connection is cut |
 
 What is not HTTP gets a 400, and the end. A request for a WebSocket hands the connection to websocket_protocol.py.
+An offer of any other protocol is ignored. A client that closes its half of the connection still gets its answers.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from raftbook.errors import ProblemError
 from raftbook.gateway.responses import draining_problem
 from raftbook.node.client_connection import ClientConnection, ServerState, answer_head, last_answer
 from raftbook.node.client_quota import Share
+from raftbook.node.request_head import RequestHead
 from raftbook.node.websocket_protocol import NodeWebSocketProtocol
 
 _log = get_logger()
@@ -67,15 +69,13 @@ class NodeHttpProtocol(ClientConnection):
 
     def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
-        self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
-        # Clients that ask for the end of the connection may have sent more; they get their answer all the same.
-        self._parser.set_dangerous_leniencies(lenient_data_after_close=True)
+        self._parser: httptools.HttpRequestParser | None = self._new_parser()
         self._exchanges: deque[Exchange] = deque()
         """Requests without a whole answer. The application works on the first; the others wait for their turn."""
         self._incoming: Exchange | None = None
         """The one whose body is coming, unless it has its answer already: then the rest of the body is dropped."""
-        self._websocket: Scope | None = None
-        """The request for a WebSocket, if that is what came last."""
+        self._offer: RequestHead | None = None
+        """The last request that offered another protocol."""
         self._url = b""
         self._fields: list[tuple[bytes, bytes]] = []
         self._expected = Expected.REQUEST
@@ -117,15 +117,34 @@ class NodeHttpProtocol(ClientConnection):
         if self._untold_bytes > self.limits.max_header_bytes and not self._is_over:
             self._end(self._header_too_large())
 
+    def eof_received(self) -> bool:
+        """The client sends no more. Returns whether the connection stays open for answers (RFC 9112, section 9.6)."""
+        if self.is_encrypted:
+            return False  # The event loop ends a TLS connection in both directions.
+        if not self._is_over:
+            detail = f"the connection ended before {self._expected.value} came; nothing was taken"
+            self._end(None if self._expected is Expected.REQUEST else ProblemError(400, "malformed_request", detail))
+        return bool(self._exchanges)
+
+    def _new_parser(self) -> httptools.HttpRequestParser:
+        parser = httptools.HttpRequestParser(self)
+        # Clients that ask for the end of the connection may have sent more; they get their answer all the same.
+        parser.set_dangerous_leniencies(lenient_data_after_close=True)
+        return parser
+
     def _parse(self, data: bytes) -> None:
         while data and self._parser is not None:
             try:
                 self._parser.feed_data(data)
             except httptools.HttpParserUpgrade as upgrade:
-                if self._websocket is not None:
-                    self._open_websocket(self._websocket)
+                assert self._offer is not None
+                if self._offer.asks_for_websocket:
+                    self._open_websocket(self._offer)
                     return
-                data = data[upgrade.args[0] :]  # No other protocol is spoken here, so this one goes on.
+                # The parser takes all that follows an offer for the other protocol, even the body. So a new parser
+                # reads the request again without the offer (RFC 9110, section 7.8).
+                self._parser = self._new_parser()
+                data = self._offer.without(b"upgrade").to_bytes() + data[upgrade.args[0] :]
             except httptools.HttpParserError as error:
                 if self._refusal is None:
                     _log.warning("malformed request", client=self.client, error=str(error))
@@ -151,23 +170,24 @@ class NodeHttpProtocol(ClientConnection):
     def on_header(self, name: bytes, value: bytes) -> None:
         self._count_header(len(name) + len(value) + _FIELD_OVERHEAD_BYTES)
         if self._expected is Expected.HEADER:  # Nobody here reads trailers.
-            self._fields.append((name.lower(), value))
+            self._fields.append((name.lower(), value.rstrip(b" \t")))
 
     def on_headers_complete(self) -> None:
         if len(self._exchanges) > MAX_PIPELINED:
             self._refusal = ProblemError(429, "busy", f"more than {MAX_PIPELINED} requests are waiting for answers")
             raise _LeaveParserError
-        assert self._parser is not None
-        scope = self._scope(self._parser)
-        if self._parser.should_upgrade() and _has_field(self._fields, b"upgrade", b"websocket"):
-            self._websocket = scope
+        parser = self._parser
+        assert parser is not None
+        head = RequestHead(parser.get_method().decode(), self._url, parser.get_http_version(), self._fields).checked()
+        if isinstance(head, ProblemError):
+            self._refusal = head
+            raise _LeaveParserError
+        scope = self._scope(head)
+        if parser.should_upgrade():
+            self._offer = head
         else:
-            self._incoming = Exchange(
-                self,
-                scope,
-                keep_alive=self._parser.should_keep_alive() and scope["http_version"] != "1.0" and not self.is_leaving,
-                expects_continue=_has_field(self._fields, b"expect", b"100-continue"),
-            )
+            keep_alive = parser.should_keep_alive() and head.version == "1.1" and not self.is_leaving
+            self._incoming = Exchange(self, scope, keep_alive=keep_alive, expects_continue=head.expects_continue)
             self._exchanges.append(self._incoming)
             if len(self._exchanges) == 1:
                 self.state.run(self._incoming.run(self.state.app))
@@ -217,7 +237,7 @@ class NodeHttpProtocol(ClientConnection):
         if self._incoming is exchange:
             self._incoming = None
         if not exchange.keep_alive:
-            self.transport.close()
+            self._close_with(None, lingers=self._expected is Expected.BODY)
             return
         if self._exchanges:
             self.state.run(self._exchanges[0].run(self.state.app))
@@ -268,25 +288,25 @@ class NodeHttpProtocol(ClientConnection):
             return self.limits.body_timeout_s
         return self._idle_timeout_s if self._expected is Expected.REQUEST else self.limits.header_timeout_s
 
-    def _scope(self, parser: httptools.HttpRequestParser) -> Scope:
+    def _scope(self, head: RequestHead) -> Scope:
         """The request as the application gets it."""
-        url = httptools.parse_url(self._url)
+        url = httptools.parse_url(head.target)
         return {
             "type": "http",
             "asgi": {"version": "3.0", "spec_version": "2.3"},
-            "http_version": parser.get_http_version(),
-            "method": parser.get_method().decode("ascii"),
+            "http_version": head.version,
+            "method": head.method,
             "scheme": "https" if self.is_encrypted else "http",
             "path": unquote(url.path.decode("ascii")),
             "raw_path": url.path,
             "query_string": url.query or b"",
             "root_path": "",
-            "headers": self._fields,
+            "headers": head.fields,
             "server": self.server,
             "client": self.client,
         }
 
-    def _open_websocket(self, scope: Scope) -> None:
+    def _open_websocket(self, head: RequestHead) -> None:
         if self._exchanges:
             detail = "the connection still has unanswered requests; wait for the answers before you open a WebSocket"
             self._end(ProblemError(400, "malformed_request", detail))
@@ -297,7 +317,7 @@ class NodeHttpProtocol(ClientConnection):
         websocket = NodeWebSocketProtocol(self.state, self.bodies, self.on_closed)
         self.transport.set_protocol(websocket)
         websocket.connection_made(self.transport)
-        websocket.open(scope, self._url)
+        websocket.open(head, self._scope(head))
 
     def _expect(self, expected: Expected) -> None:
         self._expected = expected
@@ -338,7 +358,17 @@ class NodeHttpProtocol(ClientConnection):
         else:
             self._close_with(problem)
 
-    def _close_with(self, problem: ProblemError | None) -> None:
+    @property
+    def _answers_head(self) -> bool:
+        """Whether the next answer is for a HEAD, and so has no body."""
+        if self._exchanges:
+            return self._exchanges[0].is_head
+        has_method = self._expected is Expected.HEADER and bool(self._url)
+        return has_method and self._parser is not None and self._parser.get_method() == b"HEAD"
+
+    def _close_with(self, problem: ProblemError | None, *, lingers: bool = False) -> None:
+        """With a `problem`, or if it `lingers`, a client that is still sending gets time to read its answer."""
+        answer = b"" if problem is None else last_answer(problem, has_body=not self._answers_head)
         self._is_over = True
         self.bodies.release_all()
         for exchange in self._exchanges:
@@ -346,20 +376,16 @@ class NodeHttpProtocol(ClientConnection):
         self._exchanges.clear()
         self._incoming = None
         self.read_on()  # A client that is still sending must be able to finish before it reads the answer.
-        if problem is None:
+        if self.transport.is_closing() or not (answer or lingers):
             self.transport.close()
             return
-        self.transport.write(last_answer(problem))
+        self.transport.write(answer)
         if not self.transport.can_write_eof():
             self.transport.close()  # The end of TLS has a handshake of its own.
             return
         # A client that is still sending would lose the answer to the reset that a close now would be (RFC 9112 §9.6).
         self.transport.write_eof()
         self.loop.call_later(LINGER_S, self.transport.close)
-
-
-def _has_field(fields: list[tuple[bytes, bytes]], name: bytes, value: bytes) -> bool:
-    return any(field == name and given.lower() == value for field, given in fields)
 
 
 class Exchange:
@@ -371,6 +397,7 @@ class Exchange:
     def __init__(self, connection: NodeHttpProtocol, scope: Scope, *, keep_alive: bool, expects_continue: bool) -> None:
         self._connection = connection
         self._scope = scope
+        self.is_head: bool = scope["method"] == "HEAD"
         self.keep_alive = keep_alive
         self._expects_continue = expects_continue
         self._body = bytearray()
@@ -438,20 +465,22 @@ class Exchange:
         if message["type"] == "http.response.start":
             self._begin(message["status"], message["headers"])
             return
-        body = b"" if self._scope["method"] == "HEAD" else message.get("body", b"")
+        body = b"" if self.is_head else message.get("body", b"")
         self._connection.transport.writelines((self._head, body))
         self._head = b""
         if self._unwritten_bytes is not None:
             self._unwritten_bytes -= len(body)
             assert self._unwritten_bytes >= 0, "the body is longer than its content-length"
         if not message.get("more_body", False):
-            assert not self._unwritten_bytes or self._scope["method"] == "HEAD", "the body is shorter than announced"
+            assert not self._unwritten_bytes or self.is_head, "the body is shorter than announced"
             self.disconnect()
             self._connection.answered(self)
 
     def _begin(self, status: int, fields: list[tuple[bytes, bytes]]) -> None:
         assert not self.has_begun, "a request has one answer"
         self.has_begun = True
+        if self._expects_continue and not self._is_body_whole:
+            self.keep_alive = False  # The client may leave the body out, and its next request would be taken for it.
         self._expects_continue = False
         length = next((int(value) for name, value in fields if name == b"content-length"), None)
         if length is None and status in (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED):

@@ -8,7 +8,8 @@ What a client can do with frames that the application never sees is bounded here
 | bound | at the bound |
 |---|---|
 | SLICE_BYTES of what came, in one turn of the loop | the rest waits for the next turn, and nothing more is read |
-| MAX_CONTROL_FRAMES_PER_S: pings, pongs, fragments | closed (1008) |
+| MAX_CONTROL_FRAMES_PER_S: pings and pongs | closed (1008) |
+| MAX_TINY_FRAGMENTS_PER_S, in the middle of messages | closed (1008) |
 | MAX_FRAGMENTS of a message | closed (1009) |
 | the share of `max_held_body_bytes`, of what is not a whole message yet | closed (1013) |
 | MAX_PONG_BACKLOG_BYTES that wait to be written when a ping comes | cut |
@@ -20,6 +21,7 @@ What a client can do with frames that the application never sees is bounded here
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from typing import Final
@@ -35,6 +37,7 @@ from raftbook.errors import ProblemError
 from raftbook.node.client_connection import ClientConnection, ServerState, answer_head, last_answer
 from raftbook.node.client_frames import frame_bytes, read_plain_frames
 from raftbook.node.client_quota import Share
+from raftbook.node.request_head import RequestHead
 
 _log = get_logger()
 
@@ -60,6 +63,10 @@ TRY_AGAIN_LATER: Final = 1013
 SLICE_BYTES: Final = 8 << 10
 """The smallest frames are of six bytes, and cost the loop some 15 ms by then."""
 MAX_CONTROL_FRAMES_PER_S: Final = 200
+TINY_FRAGMENT_BYTES: Final = 16
+MAX_TINY_FRAGMENTS_PER_S: Final = 5_000
+"""Other fragments are not counted: they cost no more than small messages. Many libraries begin or end a message with an
+empty fragment, so those two are not counted either."""
 MAX_FRAGMENTS: Final = 256
 MAX_PONG_BACKLOG_BYTES: Final = 1 << 20
 
@@ -91,17 +98,17 @@ class NodeWebSocketProtocol(ClientConnection):
         self._heard_at = self.loop.time()
         self._pinged_at: float | None = None
         self._cut_at: float | None = None
-        self._control_frames = 0
-        self._control_frames_since = 0.0
+        self._counts: Counter[str] = Counter()
+        """Frames in this second, by their kind."""
+        self._counted_since = 0.0
 
     # The handshake.
 
-    def open(self, scope: Scope, target: bytes) -> None:
-        """Take over a connection on which this request for a WebSocket came; `target` is as its first line has it."""
-        lines = [b"GET " + target + b" HTTP/1.1", *(name + b": " + value for name, value in scope["headers"])]
-        self._library.receive_data(b"\r\n".join([*lines, b"", b""]))
+    def open(self, head: RequestHead, scope: Scope) -> None:
+        """Take over a connection on which this request for a WebSocket came."""
+        self._library.receive_data(head.to_bytes())
         requests = self._library.events_received()
-        if scope["method"] != "GET" or not requests:
+        if not requests:
             # One parser took the header, the other one did not: it has too many fields, or one that is too long.
             detail = "the header of the WebSocket request is not valid; send fewer and shorter fields, and no body"
             self.transport.write(last_answer(ProblemError(400, "malformed_request", detail)))
@@ -123,7 +130,7 @@ class NodeWebSocketProtocol(ClientConnection):
             "subprotocols": [],
             "extensions": {FRAMES_EXTENSION: self, "websocket.http.response": {}},
         }
-        _log.info("websocket asked for", client=self.client, target=target.decode("ascii"))
+        _log.info("websocket asked for", client=self.client, target=head.target.decode("ascii"))
         self.state.run(self._run(websocket_scope, response))
 
     async def _run(self, scope: Scope, response: Response) -> None:
@@ -252,14 +259,15 @@ class NodeWebSocketProtocol(ClientConnection):
         """One that the library has found right, and answered if it is a ping or a close frame."""
         if not self._is_open or frame.opcode is Opcode.CLOSE:
             return
-        if frame.opcode not in (Opcode.TEXT, Opcode.BINARY):
-            self._count_control_frame()
         if frame.opcode is Opcode.PING and self.buffered_bytes > MAX_PONG_BACKLOG_BYTES:
             self.transport.abort()
         if frame.opcode in (Opcode.PING, Opcode.PONG):
+            self._count("pings and pongs", MAX_CONTROL_FRAMES_PER_S)
             return
         if frame.opcode is not Opcode.CONT:
             self._is_text = frame.opcode is Opcode.TEXT
+        elif not frame.fin and len(frame.data) < TINY_FRAGMENT_BYTES:
+            self._count(f"fragments of less than {TINY_FRAGMENT_BYTES} bytes", MAX_TINY_FRAGMENTS_PER_S)
         self._fragments.append(bytes(frame.data))
         if frame.fin:
             message, self._fragments = b"".join(self._fragments), []
@@ -277,13 +285,13 @@ class NodeWebSocketProtocol(ClientConnection):
             except UnicodeDecodeError:
                 self._library.fail(INVALID_TEXT, "a text message must be valid UTF-8")
 
-    def _count_control_frame(self) -> None:
+    def _count(self, kind: str, most_per_s: int) -> None:
         now_s = self.loop.time()
-        if now_s - self._control_frames_since >= 1:
-            self._control_frames, self._control_frames_since = 0, now_s
-        self._control_frames += 1
-        if self._control_frames > MAX_CONTROL_FRAMES_PER_S:
-            self.end(POLICY_VIOLATION, f"more than {MAX_CONTROL_FRAMES_PER_S} control frames or fragments in a second")
+        if now_s - self._counted_since >= 1:
+            self._counts, self._counted_since = Counter(), now_s
+        self._counts[kind] += 1
+        if self._counts[kind] > most_per_s:
+            self.end(POLICY_VIOLATION, f"more than {most_per_s} {kind} in a second")
 
     def _count_unfinished(self) -> None:
         """End the connection if all connections together hold too much that is not a whole message yet."""

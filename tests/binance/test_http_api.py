@@ -111,3 +111,9 @@ def test_it_is_on_in_the_markets_with_play_money():
         "local-3": False,
         "tls-3": False,
     }
+
+
+async def test_head_is_answered_like_get_and_changes_nothing(direct):
+    whole, head = await direct.get("/api/v3/ping"), await direct.head("/api/v3/ping")
+    assert (head.status_code, head.headers["content-length"]) == (200, whole.headers["content-length"])
+    assert (await direct.head("/api/v3/order/test")).status_code == (await direct.get("/api/v3/order/test")).status_code

@@ -88,6 +88,15 @@ async def test_the_page_reads_trades_and_follows_through_it(tmp_path, certificat
             assert json.loads(await stream.recv())["type"] == "snapshot"
 
 
+async def test_a_request_that_offers_http_2_keeps_its_body(tmp_path, certificates):
+    """The settings for WebSockets make nginx pass every offer on."""
+    offer = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAMAAABk"}
+    async with proxied(tmp_path, certificates) as proxy, proxy.http() as http:
+        assert (await http.post("/v1/instruments", json=ACME, headers=offer)).json()["status"] == "accepted"
+        whole, head = await http.get("/v1/instruments", headers=offer), await http.head("/v1/instruments")
+        assert (head.status_code, int(head.headers["content-length"])) == (200, len(whole.content))
+
+
 async def test_pages_from_elsewhere_are_refused_as_ever(tmp_path, certificates):
     async with proxied(tmp_path, certificates) as proxy, proxy.http() as http:
         answer = await http.post("/v1/instruments", json=ACME, headers={"Origin": "https://evil.example"})

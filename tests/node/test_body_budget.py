@@ -134,7 +134,6 @@ async def test_requests_one_after_the_other_on_one_connection_add_nothing_up():
 
 async def test_messages_that_are_never_whole_are_bounded_as_well(monkeypatch: pytest.MonkeyPatch):
     """In one frame or in many; whole ones hold nothing."""
-    monkeypatch.setattr(websocket_protocol, "MAX_CONTROL_FRAMES_PER_S", 10_000)
     header = bytes([0x80 | TEXT, 0x80 | 126]) + HALF.to_bytes(2, "big") + bytes(4)
     unfinished_frame = header + b" " * (HALF - 8)
     unfinished_message = frame(TEXT, b" " * 100, last=False) + frame(CONTINUATION, b" " * 100, last=False) * 99

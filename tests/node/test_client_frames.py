@@ -17,6 +17,7 @@ from raftbook.node.client_connection import ServerState
 from raftbook.node.client_frames import frame_bytes, read_plain_frames
 from raftbook.node.client_quota import Share, quota_of_bodies
 from raftbook.node.config import LimitsConfig
+from raftbook.node.request_head import RequestHead
 from raftbook.node.websocket_protocol import GOING_AWAY, MAX_FRAME_BYTES, SLICE_BYTES, NodeWebSocketProtocol
 
 FIELDS = [
@@ -119,7 +120,7 @@ async def opened():
     budget = quota_of_bodies(1 << 30, 1 << 30)
     protocol, transport = NodeWebSocketProtocol(state, Share(budget, "client"), lambda: None), RecordedTransport()
     protocol.connection_made(transport)
-    protocol.open({"method": "GET", "path": "/v1/stream", "headers": FIELDS}, b"/v1/stream")
+    protocol.open(RequestHead("GET", b"/v1/stream", "1.1", FIELDS), {"path": "/v1/stream"})
     while not protocol.is_open or protocol._is_paused:  # noqa: ASYNC110 (no event tells it)
         await asyncio.sleep(0)
     transport.written = b""

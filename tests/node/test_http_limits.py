@@ -434,8 +434,14 @@ async def test_who_only_pings_is_sent_away(opcode, monkeypatch):
         assert await websocket_end(address, frame(opcode) * 20_000) == 1008
 
 
+async def test_who_sends_too_many_tiny_fragments_is_sent_away(monkeypatch):
+    monkeypatch.setattr(websocket_protocol, "MAX_TINY_FRAGMENTS_PER_S", 20)
+    monkeypatch.setattr(websocket_protocol, "CLOSE_TIMEOUT_S", 0.1)
+    async with serving() as (_, address):
+        assert await websocket_end(address, frame(TEXT, last=False) + frame(CONTINUATION, last=False) * 200) == 1008
+
+
 async def test_a_message_in_very_many_pieces_is_none(monkeypatch):
-    monkeypatch.setattr(websocket_protocol, "MAX_CONTROL_FRAMES_PER_S", 10_000)
     monkeypatch.setattr(websocket_protocol, "CLOSE_TIMEOUT_S", 0.1)
     pieces = frame(TEXT, b"{", last=False) + frame(CONTINUATION, last=False) * 5_000
     async with serving() as (_, address):
