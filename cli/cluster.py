@@ -62,8 +62,11 @@ async def _with_histories(client: RaftbookClient, nodes: list[Json]) -> list[Jso
             return node
         try:
             async with asyncio.timeout(3 * HISTORY_WAIT_S):
-                (history,) = await ask_histories(clients_of(client, [node]), at_least=0, wait_s=HISTORY_WAIT_S)
-        except TimeoutError:
+                (own,) = clients_of(client, [node]).values()
+                (history,) = await ask_histories({node["id"]: own}, at_least=0, wait_s=HISTORY_WAIT_S)
+                if history.state == "catching_up" and (fault := (await own.node()).get("history_fault")):
+                    return {**node, "history": "failing", "history_complete_from": None, "history_fault": fault}
+        except (TimeoutError, ProblemError, UnreachableError):
             return node
         return {**node, "history": history_text(history), "history_complete_from": history.complete_from}
 
@@ -105,6 +108,8 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
     if full:
         sentences.append(f"the disk is full at {', '.join(full)}; free some space, or these nodes accept no orders")
     for node in cluster["nodes"]:
+        if node.get("history_fault"):
+            sentences.append(f"the history of {node['id']} does not work: {node['history_fault']}")
         ahead_s = node.get("clock_ahead_s") or 0.0
         if abs(ahead_s) >= WRONG_CLOCK_S:
             where = "ahead of" if ahead_s > 0 else "behind"

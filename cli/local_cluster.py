@@ -27,6 +27,7 @@ from typing import Any, Final, Self, TypeAlias, TypeVar
 import httpx
 import msgspec
 
+from raftbook.child_processes import module_command, with_import_path
 from raftbook.errors import NoQuorumError, RaftbookError
 from raftbook.node.config import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, SecurityConfig
 from raftbook.node.config_file import dumps
@@ -217,7 +218,7 @@ class LocalCluster:
         with log_path.open("ab") as log:
             # In its own session, so that Ctrl-C on the terminal reaches only us, and we end the nodes in order.
             return subprocess.Popen(  # noqa: S603  (our own program, no shell)
-                [sys.executable, "-m", self.module, *arguments],
+                [*module_command(self.module), *arguments],
                 cwd=self.folder,
                 env=environment,
                 stdin=subprocess.DEVNULL,
@@ -345,9 +346,7 @@ class LocalCluster:
 
 def _environment() -> dict[str, str]:
     """Our environment without the variables that would override the generated configuration."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("RAFTBOOK_")}
-    kept["PYTHONPATH"] = os.pathsep.join([str(PROJECT_FOLDER), *filter(None, [kept.get("PYTHONPATH")])])
-    return kept
+    return with_import_path({name: value for name, value in os.environ.items() if not name.startswith("RAFTBOOK_")})
 
 
 Result = TypeVar("Result")

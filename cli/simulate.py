@@ -89,11 +89,12 @@ def simulate(
 
 def _become_plain_python(context: typer.Context) -> NoReturn:
     """Runs the same command again. A remedy is switched off by replacing a function, which compiled code ignores."""
+    from raftbook.child_processes import module_command, with_import_path
+
     given = {name: value for name, value in context.params.items() if value is not None and value is not False}
     arguments = [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
-    paths = filter(None, (str(Path(__file__).parents[1]), os.environ.get("PYTHONPATH")))
-    command = [sys.executable, "-P", "-m", "cli.from_sources", "simulate", *arguments]
-    os.execve(sys.executable, command, os.environ | {"PYTHONPATH": os.pathsep.join(paths)})  # noqa: S606 (itself)
+    command = [*module_command("cli.from_sources"), "simulate", *arguments]
+    os.execve(command[0], command, with_import_path(dict(os.environ)))  # noqa: S606 (itself)
 
 
 def _switched_off(name: str | None) -> AbstractContextManager[None]:

@@ -55,6 +55,14 @@ groups:
           summary: "Node {{ $labels.instance }} takes no orders because its disk is full"
           description: "Free some space on the disk with its data folder. The node then takes orders again by itself."
 
+      - alert: RaftbookHistoryFails
+        expr: raftbook_history_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The history of node {{ $labels.instance }} does not work"
+          description: "Orders are executed, but this node cannot answer for fills, past orders and candles. `raftbook cluster status` says why."
+
       - alert: RaftbookDiskFillsUp
         expr: predict_linear(raftbook_disk_free_bytes[6h], 24 * 3600) < 0 and raftbook_storage_full == 0
         for: 30m

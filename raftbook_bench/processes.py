@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import multiprocessing
 import os
 import signal
 import time
@@ -17,7 +16,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 import uvloop
 
-from cli.local_cluster import ACME, PROJECT_FOLDER, LocalCluster
+from cli.local_cluster import ACME, LocalCluster
+from raftbook.child_processes import spawning, with_import_path
 from raftbook.client import RaftbookClient
 from raftbook.engine import Command
 from raftbook.node.config import BinanceConfig, LimitsConfig
@@ -31,8 +31,7 @@ ResultT = TypeVar("ResultT")
 
 async def in_process(function: Callable[..., Coroutine[Any, Any, ResultT]], *arguments: object) -> ResultT:
     """Runs a coroutine in a process of its own, so that it shares no interpreter with what it measures."""
-    new = multiprocessing.get_context("spawn")
-    with new.Pool(1, signal.signal, (signal.SIGINT, signal.SIG_IGN)) as pool:
+    with spawning() as new, new.Pool(1, signal.signal, (signal.SIGINT, signal.SIG_IGN)) as pool:
         result: AsyncResult[ResultT] = pool.apply_async(_run, (function, arguments))
         while not result.ready():
             await asyncio.sleep(0.01)
@@ -50,7 +49,7 @@ async def started(*command: str, log: Path) -> AsyncIterator[int]:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("RAFTBOOK_", "ETCD_"))}
     with log.open("wb") as output:
         process = await asyncio.create_subprocess_exec(
-            *command, cwd=PROJECT_FOLDER, env=environment, stdout=output, stderr=output, start_new_session=True
+            *command, env=with_import_path(environment), stdout=output, stderr=output, start_new_session=True
         )
     try:
         yield process.pid

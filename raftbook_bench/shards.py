@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 from collections.abc import AsyncIterator, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from cli.local_cluster import free_ports
+from raftbook.child_processes import module_command
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
 from raftbook_bench.load import Load, Result, run_load
@@ -96,7 +96,7 @@ async def _gateway(folder: Path, shards: Sequence[Sequence[Node]]) -> AsyncItera
         lines += [f"symbols = {list(symbols[number])}"]
     path, address = folder / f"gateway-{len(shards)}.toml", f"127.0.0.1:{free_ports(1)[0]}"
     path.write_text("\n".join(lines))
-    command = (sys.executable, "-m", "cli", "gateway", "start", "--shards", str(path), "--listen", address)
+    command = (*module_command("cli"), "gateway", "start", "--shards", str(path), "--listen", address)
     async with started(*command, log=path.with_suffix(".log")) as process_id:
         async with asyncio.timeout(DEADLINE_S), RaftbookClient(f"http://{address}") as client:
             while True:

@@ -14,6 +14,7 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent
 
 VOCABULARY = "raftbook.vocabulary"
+CHILD_PROCESSES = "raftbook.child_processes"
 ENGINE = "raftbook.engine"
 ERRORS = "raftbook.errors"
 INTAKE = "raftbook.intake"
@@ -60,9 +61,11 @@ MAY_IMPORT = {
     SECURITY: (ENGINE,),
     SIGNING: (ENGINE,),
     LISTENING: (),
+    CHILD_PROCESSES: (),
+    "raftbook.__main__": ("cli.main",),
     REPLICATION: (LISTENING, INTAKE, ENGINE),
     MEMBER: (REPLICATION, *CORE),
-    NODE: (MEMBER, REPLICATION, LISTENING, FEED, HISTORY, SECURITY, *CORE),
+    NODE: (MEMBER, REPLICATION, LISTENING, CHILD_PROCESSES, FEED, HISTORY, SECURITY, *CORE),
     # The one place where a whole node is put together, its gateway included.
     "raftbook.node.runner": (NODE, MEMBER, REPLICATION, LISTENING, "raftbook.gateway", OFFLINE, SECURITY, *CORE),
     "raftbook.node.repair": (NODE, MEMBER, REPLICATION, OFFLINE, SECURITY, *CORE),
@@ -86,11 +89,12 @@ MAY_IMPORT = {
         *(FEED, CLIENT, *CORE),
     ),
     OFFLINE: (HISTORY, REPLICATION, *CORE),
-    "raftbook.simulation": (HISTORY, MEMBER, REPLICATION, CLIENT, *CORE),
+    "raftbook.simulation": (HISTORY, MEMBER, REPLICATION, CLIENT, CHILD_PROCESSES, *CORE),
     STOCK_NODE: (),
-    "raftbook_bench": ("cli", NODE, HISTORY, "raftbook.simulation", OFFLINE, CLIENT, *CORE),
+    "raftbook_bench": ("cli", NODE, HISTORY, "raftbook.simulation", OFFLINE, CLIENT, CHILD_PROCESSES, *CORE),
     "cli.bench": ("cli", "raftbook_bench"),
     "cli": (
+        CHILD_PROCESSES,
         LISTENING,
         NODE,
         MEMBER,

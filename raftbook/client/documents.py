@@ -428,7 +428,7 @@ class IndexedDigest(TypedDict):
 
 
 class Node(TypedDict):
-    """The status of a node."""
+    """The status of a node. `history_fault` says why its history does not work, and is None if it does."""
 
     node_id: str
     cluster: str
@@ -452,6 +452,7 @@ class Node(TypedDict):
     longest_stall_ms: float
     clock_ahead_s: NotRequired[float]
     log_time_ahead_s: NotRequired[float]
+    history_fault: NotRequired[str | None]
     digest_at: NotRequired[IndexedDigest]
     state_digest: NotRequired[IndexedDigest]
 

@@ -24,7 +24,7 @@ class HmacSecret(Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class Node(Struct, kw_only=True, forbid_unknown_fields=True):
-    """The status of a node."""
+    """The status of a node. `history_fault` says why its history does not work, and is None if it does."""
 
     node_id: str
     cluster: str
@@ -48,6 +48,7 @@ class Node(Struct, kw_only=True, forbid_unknown_fields=True):
     longest_stall_ms: float
     clock_ahead_s: float | UnsetType = UNSET
     log_time_ahead_s: float | UnsetType = UNSET
+    history_fault: str | UnsetType | None = UNSET
     digest_at: IndexedDigest | UnsetType = UNSET
     state_digest: IndexedDigest | UnsetType = UNSET
 

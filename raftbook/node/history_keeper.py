@@ -11,17 +11,15 @@ import heapq
 import os
 import socket
 import subprocess
-import sys
 from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import islice
-from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
 from structlog import get_logger
 
-import raftbook
+from raftbook.child_processes import module_command, with_import_path
 from raftbook.errors import NotReadyError
 from raftbook.history.items import place_of
 from raftbook.history.messages import (
@@ -59,6 +57,8 @@ _SEND_BYTES: Final = 1 << 20
 _MOST_WAITING_BYTES: Final = 256 << 20
 """If the process has not confirmed so much, it is started again. Other nodes then have what it misses."""
 _RESTART_S: Final = 1.0
+_ENDS_OF_A_FAULT: Final = 2
+"""If the process ends so often in a row without keeping anything, the history counts as failing."""
 _SNAPSHOT_WAITS_S: Final = 60.0
 _READ_BYTES: Final = 1 << 20
 _STOP_S: Final = 5.0
@@ -105,6 +105,9 @@ class HistoryKeeper:
         """The index of a snapshot that waits for the history, and since when."""
         self._has_asked_to_sync = False
         self._trouble = ""
+        """Why the process that runs now cannot write."""
+        self._ends = 0
+        """How often the process has ended since it last kept something."""
         self._process: subprocess.Popen[bytes] | None = None
         self._writer: asyncio.StreamWriter | None = None
         self._running: asyncio.Task[None] | None = None
@@ -128,6 +131,13 @@ class HistoryKeeper:
         _, late = await asyncio.wait((self._running,), timeout=_STOP_S)
         if late and self._process is not None:
             self._process.kill()
+
+    @property
+    def fault(self) -> str | None:
+        """Why the history does not work, or None."""
+        if not self._trouble and self._ends >= _ENDS_OF_A_FAULT:
+            return f"its process has ended {self._ends} times in a row; the log of the node says why"
+        return self._trouble or None
 
     # What the log tells.
 
@@ -215,7 +225,7 @@ class HistoryKeeper:
             async with asyncio.timeout(timeout_s):
                 return msgspec.msgpack.decode(await answer, type=kind)
         except TimeoutError:
-            reason = self._trouble or "it is still catching up"
+            reason = self.fault or "it is still catching up"
             raise NotReadyError(f"the history of this node does not answer ({reason}); ask another node") from None
         finally:
             del self._asked[number]
@@ -257,6 +267,8 @@ class HistoryKeeper:
                 failure = traceback_of(error)
             if self._is_stopping:
                 return
+            self._trouble = ""
+            self._ends += 1
             _log.error("the process of the history has ended, and is started again", error=failure)
             await asyncio.sleep(_RESTART_S)
 
@@ -264,11 +276,11 @@ class HistoryKeeper:
         """Start the process, and hear what it says until it ends."""
         own, other = socket.socketpair()
         with other:
-            settings = msgspec.json.encode(self._settings)
-            arguments = ("-m", "raftbook.history.process", str(other.fileno()), settings, str(os.getpid()))
-            environment = {**os.environ, "PYTHONPATH": str(Path(raftbook.__file__).parents[1])}
+            settings = msgspec.json.encode(self._settings).decode()
+            command = (*module_command("raftbook.history.process"), str(other.fileno()), settings, str(os.getpid()))
+            environment = with_import_path(dict(os.environ))
             self._process = subprocess.Popen(  # noqa: ASYNC220, S603 (it takes a millisecond; Python runs our own module)
-                (sys.executable, *arguments), stdin=subprocess.DEVNULL, pass_fds=(other.fileno(),), env=environment
+                command, stdin=subprocess.DEVNULL, pass_fds=(other.fileno(),), env=environment
             )
         try:
             reader, self._writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
@@ -298,6 +310,7 @@ class HistoryKeeper:
             if message.number in self._asked and not (answer := self._asked[message.number][1]).done():
                 answer.set_result(message.answer)
         elif isinstance(message, Kept):
+            self._ends = 0
             while self._waiting and self._waiting[0][0] <= message.index:
                 self._waiting_bytes -= len(self._waiting.popleft()[1])
         elif isinstance(message, Synced):

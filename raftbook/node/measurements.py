@@ -74,6 +74,7 @@ class Measurements:
             ("ready", "1 while the node takes requests, is caught up and knows of a leader.", status.ready),
             ("draining", "1 while the node is shutting down.", status.draining),
             ("storage_full", "1 while the disk is too full to take new commands.", status.storage_full),
+            ("history_failing", "1 while the history cannot run or write.", status.history_fault is not None),
             ("connected_peers", "Peers to which the node has a connection.", len(status.connected_peers)),
             ("differing_peers", "Peers whose state differs at the same log index.", figures.differing_peers),
             ("term", "Raft's term.", status.term),

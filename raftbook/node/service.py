@@ -497,6 +497,7 @@ class NodeService:
             longest_stall_ms=milliseconds(self._stalls.longest_s),
             clock_ahead_s=round(self._member.clocks_ahead_s[self.node_id], 3),
             log_time_ahead_s=round(self._member.log_time_ahead_s, 3),
+            history_fault=self.history.fault,
         )
 
     def collect_metrics(self) -> Iterator[Metric]:

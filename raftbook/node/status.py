@@ -19,6 +19,8 @@ class NodeStatus(NamedTuple):
 
     `clock_ahead_s` is how far its wall clock is ahead of what most nodes' clocks show; below 0 it is behind.
     `log_time_ahead_s` says the same of log time, which a wrong clock once took along.
+
+    `history_fault` says why its history does not work. Orders are executed all the same.
     """
 
     node_id: str
@@ -41,6 +43,7 @@ class NodeStatus(NamedTuple):
     longest_stall_ms: float = 0.0
     clock_ahead_s: float = 0.0
     log_time_ahead_s: float = 0.0
+    history_fault: str | None = None
 
 
 class PeerStatus(NamedTuple):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import multiprocessing
 import traceback
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -13,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from raftbook.child_processes import spawning
 from raftbook.simulation.life import Figures, Life, Outcome, live
 
 SEEDS_AT_ONCE = 5
@@ -76,8 +76,10 @@ def run_campaign(
     summary = Summary()
     run = partial(live_or_tell, steps=steps, member_count=member_count, life=life)
     # Spawned, since a fork would share the caller's threads and open files.
-    context = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(processes, mp_context=context) if processes > 1 else nullcontext() as pool:
+    with (
+        spawning() as context,
+        ProcessPoolExecutor(processes, mp_context=context) if processes > 1 else nullcontext() as pool,
+    ):
         for outcome in map(run, seeds) if pool is None else pool.map(run, seeds, chunksize=SEEDS_AT_ONCE):
             summary.add(outcome)
             on_life(outcome)

@@ -6,13 +6,13 @@ has the table of all remedies, and `raftbook simulate --remedies` creates it aga
 
 from __future__ import annotations
 
-import multiprocessing
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
+from raftbook.child_processes import spawning
 from raftbook.engine import orders
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.request import Request
@@ -115,7 +115,7 @@ def find_all(processes: int, on_finding: Callable[[Finding], None]) -> list[Find
     """One finding for each of REMEDIES, in their order; `on_finding` is called with each."""
     findings: list[Finding] = []
     # Spawned, so that each process has the remedies that it does not switch off.
-    with ProcessPoolExecutor(processes, mp_context=multiprocessing.get_context("spawn")) as pool:
+    with spawning() as context, ProcessPoolExecutor(processes, mp_context=context) as pool:
         for remedy, found in zip(REMEDIES, pool.map(_find_numbered, range(len(REMEDIES))), strict=True):
             findings.append(Finding(remedy, *found))
             on_finding(findings[-1])

@@ -12,7 +12,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from cli.cluster import _with_histories, advice
+from raftbook.client import RaftbookClient
 from raftbook.errors import NotReadyError
+from raftbook.gateway import make_app
 from raftbook.history.messages import Settings
 from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
@@ -21,7 +24,9 @@ from raftbook.node.service import NodeService
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.file_names import HISTORY_NAME
 from raftbook.vocabulary.types import DAY_NS
+from tests.support.raw_http import until
 from tests.support.sample_orders import ACME, order, sell
+from tests.support.server import serve
 from tests.support.single_node import single_node
 
 if TYPE_CHECKING:
@@ -122,6 +127,7 @@ async def test_orders_are_executed_while_another_program_has_locked_the_file(tmp
             await trade(service, 1, 3)
             with pytest.raises(NotReadyError, match="locked"):
                 await service.history.ask(FILLS, Page, timeout_s=1.5)
+            assert "locked" in service.status().history_fault
             other.execute("ROLLBACK")
         assert len((await fills(service)).answers) == 6
 
@@ -151,12 +157,30 @@ async def test_whoever_asks_a_node_that_ends_is_sent_to_another_one(tmp_path):
 
 async def test_a_history_that_does_not_work_holds_up_no_snapshot_for_long(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.node.history_keeper._SNAPSHOT_WAITS_S", 0.5)
-    monkeypatch.setattr("raftbook.node.history_keeper.sys.executable", "/bin/false")
+    monkeypatch.setattr("sys.executable", "/bin/false")
     async with market(tmp_path, snapshot_entries=10, log_retain_entries=0) as service:
         await trade(service, 1, 20)
         async with asyncio.timeout(20):
             while service.status().base_index < 10:  # noqa: ASYNC110 (a node tells this by its status alone)
                 await asyncio.sleep(0.01)
+
+
+async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.node.history_keeper._RESTART_S", 0.02)
+    monkeypatch.setattr("sys.executable", "/bin/false")
+    async with market(tmp_path) as service, serve(make_app(service)) as url, RaftbookClient(url) as client:
+        await until(lambda: service.history.fault)
+        assert "times in a row" in (await client.node())["history_fault"]
+        assert [one.samples[0].value for one in service.collect_metrics() if "history_failing" in one.name] == [1]
+        with pytest.raises(NotReadyError, match="times in a row"):
+            await service.history.ask(FILLS, Page, timeout_s=0.01)
+        cluster = await client.cluster()
+        nodes = await _with_histories(client, [{**cluster["nodes"][0], "api_address": url.removeprefix("http://")}])
+        assert nodes[0]["history"] == "failing"
+        assert "the history of n1 does not work: its process has ended" in advice({**cluster, "nodes": nodes}, {})[0]
+        monkeypatch.undo()
+        await fills(service)
+        assert (await client.node())["history_fault"] is None
 
 
 async def test_the_history_of_another_log_is_not_taken_for_its_own(tmp_path):
