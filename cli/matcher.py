@@ -104,7 +104,7 @@ class Matcher:
 
 
 def book_of(exchange: Exchange, log_index: int, symbol: str, depth: int | None) -> Json:
-    instrument, status = exchange.instruments[symbol], exchange.statuses[symbol]
+    instrument, status = exchange.instruments[symbol], exchange.books[symbol].status
     return book_to_json(
         symbol, log_index, *exchange.depth(symbol, depth), instrument, status, exchange.indication(symbol)
     )

@@ -45,8 +45,8 @@ async def system_status(_: Call) -> Json:
 
 async def exchange_info(call: Call) -> Json:
     values = call.values
-    statuses = call.service.state.exchange.statuses
-    listed = named_instruments(call)
+    books, listed = call.service.state.exchange.books, named_instruments(call)
+    statuses = {one.symbol: books[one.symbol].status for one in listed}
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
     if values["symbolStatus"] is not None:

@@ -14,6 +14,7 @@ from raftbook.gateway.caller import caller_of
 from raftbook.gateway.endpoint import Answer, Endpoint, Handlers, read_endpoint
 from raftbook.gateway.query import TRUE, Parameter, Query, flag_parameter, integer_parameter, settle_read
 from raftbook.gateway.responses import check_not_draining
+from raftbook.gateway.slices import Items
 from raftbook.json_format import answers as documents
 from raftbook.json_format import record_to_json
 from raftbook.node.joining import Invitation, certificate_for, invitation
@@ -94,7 +95,7 @@ class ClusterHandlers(Handlers):
         """All keys, including revoked ones, in the order in which they were created."""
         log_index = await settle_read(self._service, query)
         records = self._service.state.exchange.api_keys.records
-        return Answer([record_to_json(record) for record in records.values()], log_index)
+        return Answer(Items(list(records.values()), record_to_json), log_index)
 
     @read_endpoint(
         "/v1/keys/{key_id}/hmac-secret",

@@ -125,12 +125,8 @@ class MarketHandlers(Handlers):
     async def list_instruments(self, _: Request, query: Query) -> Answer:
         """All instruments, in the order in which they were added."""
         log_index = await settle_read(self._service, query)
-        exchange = self._service.state.exchange
-        listed = [
-            instrument_to_json(instrument, exchange.statuses[symbol])
-            for symbol, instrument in exchange.instruments.items()
-        ]
-        return Answer(listed, log_index)
+        listed = [(book.instrument, book.status) for book in self._service.state.exchange.books.values()]
+        return Answer(Items(listed, lambda pair: instrument_to_json(*pair)), log_index)
 
     @read_endpoint(
         "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG

@@ -1,0 +1,193 @@
+"""No read holds a node for long: its work is counted in a market, and in one with ten times as much of everything.
+
+The work is the number of Python lines that run, in the gateway, the engine and the history.
+"""
+
+from __future__ import annotations
+
+import sys
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+import httpx
+
+from raftbook.binance import with_binance
+from raftbook.binance.requests import REQUESTS
+from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, market_channel
+from raftbook.gateway import make_app
+from raftbook.gateway.endpoint import EndpointRoute
+from raftbook.json_format import command_from_json, dumps
+from raftbook.vocabulary.types import NEWEST_LEVEL, Role
+from tests.binance.signing import Trader
+from tests.support.api_keys import creation_of, key_of
+from tests.support.compiled import skip_if_compiled
+from tests.support.direct_history import answered
+from tests.support.direct_service import DirectService
+from tests.support.money import SPOT
+from tests.support.sample_orders import order, sell
+
+SIZE = 10
+
+IN_PATHS = {
+    "symbol": "S0",
+    "asset": "A0",
+    "account": "alice",
+    "order_id": "1",
+    "client_order_id": "bid0",
+    "origin": "direct-1",
+    "sequence": "1",
+    "key_id": "key00000",
+    "node_id": "n1",
+}
+QUERIES = {
+    "/v1/book/{symbol}": ["", "depth=5", "level=3", "level=3&depth=5"],
+    "/v1/trades/{symbol}": ["", "limit=5"],
+    "/v1/candles": ["symbol=S0"],
+    "/v1/orders": ["", "account=alice", "account=u0", "status=all", "status=closed", "status=closed&limit=5"],
+    "/v1/balances": ["", "account=u0"],
+    "/v1/fills": ["", "limit=5"],
+    "/v1/trades": ["", "limit=5"],
+    "/v1/transfers": ["", "limit=5"],
+    "/v1/history": ["", "checksum_from=1"],
+    "/v1/cluster/nodes/{node_id}/certificate": ["request=x"],
+    "/api/v3/exchangeInfo": ["", "symbol=S0"],
+    "/api/v3/ticker/24hr": ["", "symbol=S0"],
+    "/api/v3/ticker/price": ["", "symbol=S0"],
+    "/api/v3/ticker/bookTicker": ["", "symbol=S0"],
+    "/api/v3/depth": ["symbol=S0", "symbol=S0&limit=5"],
+    "/api/v3/order": ["symbol=S0&orderId=1"],
+    "/api/v3/klines": ["symbol=S0&interval=1m"],
+    "/api/v3/uiKlines": ["symbol=S0&interval=1m"],
+    **{
+        f"/api/v3/{name}": ["symbol=S0"]
+        for name in ("trades", "historicalTrades", "aggTrades", "avgPrice", "allOrders", "myTrades")
+    },
+    "/api/v3/account/commission": ["symbol=S0"],
+}
+"""A path that is not here is read without a query."""
+REFUSED = ("/certificate", "/hmac-secret")
+"""This node has no secrets. Neither answer depends on the market."""
+
+UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
+SEARCHES = {
+    "/v1/book/{symbol}?level=3&depth=5": "counts the orders of at most 500 levels a side",
+    "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
+}
+"""Reads that look at more than they answer, and what bounds that."""
+COUNTED_MODULES = ("raftbook.", "sortedcontainers", "difflib")
+
+
+def market(size: int) -> DirectService:
+    """So many instruments, assets, accounts, keys and price levels, and a few times as many orders and trades."""
+    numbers = range(size)
+    much = {"amount": "1000000000", "op": "deposit"}
+    steps = [
+        [{"op": "raise_level", "level": NEWEST_LEVEL}],
+        [{"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("USD", *(f"A{n}" for n in numbers))],
+        [{"op": "add_instrument", **SPOT, "symbol": f"S{n}", "base_asset": f"A{n}"} for n in numbers],
+        [{**much, "account": "bob", "asset": f"A{n}", "reference": f"r{n}"} for n in numbers],
+        [
+            {**much, "account": name, "asset": "USD", "reference": "r"}
+            for name in ("alice", *(f"u{n}" for n in numbers))
+        ],
+        [{"op": "new", **order(f"bid{n}", symbol="S0", price=str(n + 1))} for n in numbers],
+        [{"op": "new", **order(f"own{n}", symbol=f"S{n}", account=f"u{n}", price="1")} for n in numbers],
+        *(
+            [
+                {"op": "new", **side(f"{name}{n}", symbol=symbol(n), price="900")}
+                for n in numbers
+                for side in (sell, order)
+            ]
+            for name, symbol in (("first", lambda _: "S0"), ("each", lambda n: f"S{n}"))
+        ),
+    ]
+    entries = [[command_from_json(dumps(document)) for document in step] for step in steps]
+    entries.append([creation_of(key_of(Role.ADMIN, f"key{n:05}"), "*") for n in numbers])
+    service = DirectService()
+    for commands in entries:
+        service._take(commands)
+        service._execute_waiting()
+    assert all(execution.accepted for execution in service._executions)
+    assert service.state.exchange.journal.last_trade_id == 2 * size
+    return service
+
+
+@dataclass
+class Work:
+    node_lines: int = 0
+    history_lines: int = 0
+    """A node leaves these to the process of its history."""
+    answer_bytes: int = 0
+
+
+@contextmanager
+def counted(works: dict[str, Work], name: str):
+    work = works[name] = Work()
+    history_calls = 0
+
+    def on_call(frame, _event, _argument):
+        nonlocal history_calls
+        if frame.f_code is answered.__code__:
+            history_calls += 1
+            return until_answered
+        return on_line if frame.f_globals.get("__name__", "").startswith(COUNTED_MODULES) else None
+
+    def until_answered(_frame, event, _argument):
+        nonlocal history_calls
+        history_calls -= event == "return"
+        return until_answered
+
+    def on_line(_frame, _event, _argument):
+        if history_calls:
+            work.history_lines += 1
+        else:
+            work.node_lines += 1
+        return on_line
+
+    before = sys.gettrace()
+    sys.settrace(on_call)
+    try:
+        yield work
+    finally:
+        sys.settrace(before)
+
+
+async def work_of_reads(size: int) -> dict[str, Work]:
+    """Every GET of both APIs, and the snapshot of every channel."""
+    service = market(size)
+    app = make_app(service)
+    paths = [route.path for route in app.routes if isinstance(route, EndpointRoute) and route.declared.method == "GET"]
+    paths += [request.path for request in REQUESTS if request.method == "GET"]
+    assert set(QUERIES) <= set(paths)
+    signed = {request.path for request in REQUESTS if request.role is not None}
+    works: dict[str, Work] = {}
+    transport = httpx.ASGITransport(with_binance(app, service))
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
+        signature = Trader(http, service, "alice").signed()
+        for path in (*paths, *UNKNOWN):
+            for query in QUERIES.get(path, [""]):
+                target = f"{path.format(**IN_PATHS)}?{query}&{signature if path in signed else ''}"
+                with counted(works, f"{path}?{query}".removesuffix("?")) as work:
+                    answer = await http.get(target, headers={"X-MBX-APIKEY": "alice"})
+                status = 404 if path in UNKNOWN else 409 if path.endswith(REFUSED) else 200
+                assert answer.status_code == status, f"{target}: {answer.text}"
+                work.answer_bytes = len(answer.content)
+    channels = [market_channel(name, "S0") for name in MARKET_CHANNELS]
+    for channel in (*channels, AccountOrders("alice"), AccountBalances("bob")):
+        with counted(works, f"channel {channel.key[0]}") as work:
+            message, lists = channel.snapshot(service.feed)
+            work.answer_bytes = len(dumps([message, *(list(map(write, values)) for values, write in lists.values())]))
+    return works
+
+
+async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer():
+    skip_if_compiled()
+    small, large = await work_of_reads(SIZE), await work_of_reads(10 * SIZE)
+    faster_than_the_market, without_the_answer = set(), set()
+    for name, before in small.items():
+        after = large[name]
+        if after.node_lines > 11 * before.node_lines or after.history_lines > 11 * before.history_lines:
+            faster_than_the_market.add(name)
+        if after.node_lines > 1.2 * before.node_lines and after.answer_bytes < 1.5 * before.answer_bytes:
+            without_the_answer.add(name)
+    assert (faster_than_the_market, without_the_answer) == (set(), set(SEARCHES))
