@@ -42,6 +42,8 @@ Statuses: TypeAlias = dict[str, dict[str, Any] | None]
 PROJECT_FOLDER: Final = Path(__file__).resolve().parent.parent
 STOP_TIMEOUT_S: Final = 15.0
 JOIN_DEADLINE_S: Final = 60.0
+LONGEST_ROUND_S: Final = 3.0
+"""If it takes longer to ask all nodes for their status, this process was suspended."""
 LOG_TAIL_LINES: Final = 12
 LISTENING_PORTS: Final = range(20_000, 32_000)
 """Below those that systems choose for outgoing connections: from 32768 on Linux, from 49152 elsewhere."""
@@ -318,8 +320,11 @@ class LocalCluster:
     async def wait_until(
         self, condition: Callable[[Statuses], Found | None], *, deadline_s: float, awaited: str
     ) -> Found:
-        """Asks all nodes for their status again and again, until `condition` finds something in the answers."""
-        deadline = time.monotonic() + deadline_s
+        """Asks all nodes for their status again and again, until `condition` finds something in the answers.
+
+        Time in which this process was suspended does not count.
+        """
+        waited_s, asked_at = 0.0, time.monotonic()
         async with self.http_client() as client:
             while True:
                 statuses = await self.statuses(client)
@@ -327,7 +332,9 @@ class LocalCluster:
                 if found is not None:
                     return found
                 self._check_processes()
-                if time.monotonic() > deadline:
+                before, asked_at = asked_at, time.monotonic()
+                waited_s += min(asked_at - before, LONGEST_ROUND_S)
+                if waited_s > deadline_s:
                     raise NoQuorumError(
                         f"timed out after {deadline_s:g} s waiting for {awaited}; the nodes report {statuses}"
                     )

@@ -323,11 +323,15 @@ async def run_open_market(
         await cluster.wait_for_leader(deadline_s=START_DEADLINE_S)
         announce({node_id: f"{url}/" for node_id, url in cluster.urls.items()})
         run.phase = "trading"
-        async with run.shown(show), RaftbookClient(cluster.url("n1")) as client, asyncio.TaskGroup() as tasks:
+        async with run.shown(show), RaftbookClient(cluster.url("n1")) as client:
             clients = {node_id: client.at(url) for node_id, url in cluster.urls.items()}
             run.add_traders(clients, seed, commands_per_s, MARKET_BATCH)
-            for trader in run.traders:
-                tasks.create_task(trader.run(asyncio.Event()))
-            while kill_leader_every_s is not None:
-                await asyncio.sleep(kill_leader_every_s)
-                await run.fail_over()
+            try:
+                async with asyncio.TaskGroup() as tasks:
+                    for trader in run.traders:
+                        tasks.create_task(trader.run(asyncio.Event()))
+                    while kill_leader_every_s is not None:
+                        await asyncio.sleep(kill_leader_every_s)
+                        await run.fail_over()
+            except ExceptionGroup as failures:
+                raise failures.exceptions[0] from None  # The command line prints a RaftbookError as one line.

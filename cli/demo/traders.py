@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 BATCH: Final = 100
 SUBMIT_WAIT_S: Final = 2.0
 RETRY_PAUSE_S: Final = 0.05
+CATCH_UP_S: Final = 1.0
+"""After a pause, a trader makes up for at most this much time. Otherwise a suspension would end in a flood."""
 
 
 class Trader:
@@ -47,15 +49,14 @@ class Trader:
 
     async def run(self, stop: asyncio.Event) -> None:
         """Submits until `stop` is set or the flow ends. Returns when every command has an answer."""
-        started_at = time.monotonic()
-        handed_in = 0
+        due_at = time.monotonic()
         while not stop.is_set() and (batch := list(itertools.islice(self._flow, self._batch))):
             async with self._between_batches:
                 self._ledger.submit(batch)
                 await self._deliver(batch)
-            handed_in += len(batch)
-            ahead_s = handed_in / self._commands_per_s - (time.monotonic() - started_at)
-            await asyncio.sleep(max(0.0, ahead_s))
+            now = time.monotonic()
+            due_at = max(due_at + len(batch) / self._commands_per_s, now - CATCH_UP_S)
+            await asyncio.sleep(max(0.0, due_at - now))
 
     async def leave(self, node_id: str) -> None:
         """Moves to another node between two batches, so that nothing is unanswered when `node_id` stops."""
@@ -70,7 +71,7 @@ class Trader:
             try:
                 left = await self._submit(left)
             except (UnreachableError, OutcomeUnknownError, ProblemError) as error:
-                if isinstance(error, ProblemError) and error.status < 429:
+                if isinstance(error, ProblemError) and error.status < 429 and error.code != "request_timeout":
                     raise  # The commands are not valid, so every node would refuse them.
                 self._ledger.resubmitted += len(left)
                 self._move_on()

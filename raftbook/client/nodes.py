@@ -78,9 +78,11 @@ def another_may_serve(error: RaftbookError) -> bool:
     """Whether another node may do what this one refused. This node took nothing.
 
     Status 503 means draining, not caught up, no quorum or too many connections. Status 507 means that its disk is full,
-    and 421 that it belongs to another cluster.
+    421 that it belongs to another cluster, and 408 that the request came too slowly.
     """
-    return isinstance(error, UnreachableError) or (isinstance(error, ProblemError) and error.status in (421, 503, 507))
+    if isinstance(error, ProblemError):
+        return error.status in (408, 421, 503, 507)
+    return isinstance(error, UnreachableError)
 
 
 def is_wrong_cluster(error: RaftbookError) -> bool:
@@ -131,7 +133,7 @@ def unreachable(reasons: dict[str, str]) -> UnreachableError:
     """The error for nodes that do not answer, with the reason for each URL."""
     where = ", ".join(f"{url} ({reason})" for url, reason in reasons.items())
     # At the default URL there may never have been a node. At any other, the user has a configuration.
-    which = "--config single --id n1" if list(reasons) == [DEFAULT_URL] else "--config FILE --id ID"
+    which = "--config single" if list(reasons) == [DEFAULT_URL] else "--config FILE --id ID"
     return UnreachableError(
         f"no node answers at {where}; start one with `raftbook node start {which}`, or give the URL of another one "
         "(--url or RAFTBOOK_URL on the command line)",

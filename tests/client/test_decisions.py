@@ -38,7 +38,8 @@ class TestNodes:
         assert nodes.current == "a"
 
     @pytest.mark.parametrize(
-        ("status", "elsewhere", "taken"), [(503, True, False), (507, True, False), (500, False, True)]
+        ("status", "elsewhere", "taken"),
+        [(408, True, False), (503, True, False), (507, True, False), (500, False, True)],
     )
     def test_what_an_answer_says_of_the_node(self, status, elsewhere, taken):
         problem = ProblemError(status, "some_code", "detail")
@@ -63,7 +64,7 @@ class TestNodes:
     @pytest.mark.parametrize(
         ("urls", "start"),
         [
-            ([DEFAULT_URL], "`raftbook node start --config single --id n1`"),
+            ([DEFAULT_URL], "`raftbook node start --config single`"),
             (["http://127.0.0.1:9101"], "`raftbook node start --config FILE --id ID`"),
             ([DEFAULT_URL, "http://127.0.0.1:8102"], "`raftbook node start --config FILE --id ID`"),
         ],

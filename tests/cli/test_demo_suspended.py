@@ -1,0 +1,88 @@
+"""The demo goes on after Ctrl-Z, or after its machine has slept."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import islice
+from types import SimpleNamespace
+
+import httpx
+import pytest
+
+from cli import local_cluster
+from cli.demo import scenario, traders
+from cli.demo.traders import Ledger, Trader
+from cli.local_cluster import LocalCluster
+from raftbook.client import RaftbookClient
+from raftbook.errors import NoQuorumError
+from raftbook.simulation.workload import OrderFlow
+from tests.support.raw_http import serving, until
+
+
+async def test_a_trader_that_was_stopped_between_head_and_body_sends_its_orders_again():
+    statuses = []
+
+    class StoppedOnce(httpx.AsyncHTTPTransport):
+        async def handle_async_request(self, request):
+            async def late_body():
+                await until(lambda: any(connection._is_over for connection in server.server_state.connections))
+                yield request.content
+
+            if request.method != "POST":
+                return await super().handle_async_request(request)
+            late = httpx.Request("POST", request.url, headers=request.headers, content=late_body())
+            response = await super().handle_async_request(request if statuses else late)
+            statuses.append(response.status_code)
+            return response
+
+    ledger = Ledger()
+    async with (
+        serving(body_timeout_s=0.05) as (server, (host, port)),
+        RaftbookClient(f"http://{host}:{port}", transport=StoppedOnce()) as client,
+    ):
+        await Trader("n1", {"n1": client}, islice(OrderFlow(1), 3), ledger, 1e9).run(asyncio.Event())
+    assert ledger.outcomes.total() == 3
+    assert statuses[0] == 408
+
+
+async def test_a_trader_makes_up_for_a_second_and_not_for_all_that_it_missed(monkeypatch):
+    clock = SimpleNamespace(now=0.0)
+    sent_at = []
+
+    async def sleep(seconds):
+        clock.now += seconds + (600 if len(sent_at) == 1 else 0)
+
+    async def deliver(_batch):
+        sent_at.append(clock.now)
+
+    monkeypatch.setattr(traders, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(traders, "asyncio", SimpleNamespace(sleep=sleep, Lock=asyncio.Lock))
+    trader = Trader("n1", {}, islice(OrderFlow(1), 10), Ledger(), commands_per_s=1, batch=1)
+    trader._deliver = deliver
+    await trader.run(asyncio.Event())
+    assert sent_at == [0, 601, 601, 601, 602, 603, 604, 605, 606, 607]
+
+
+async def test_the_time_of_a_suspension_does_not_count_against_the_nodes(tmp_path, monkeypatch):
+    times = iter([0, 600, 601, 602, 1000, 1003, 1006, 1009, 1012])
+    monkeypatch.setattr(local_cluster, "time", SimpleNamespace(monotonic=lambda: next(times)))
+    cluster, answers = LocalCluster(tmp_path, node_count=0), iter([None, None, None, "found"])
+    assert await cluster.wait_until(lambda _: next(answers), deadline_s=10, awaited="it") == "found"
+    with pytest.raises(NoQuorumError):
+        await cluster.wait_until(lambda _: None, deadline_s=10, awaited="it")
+
+
+async def test_a_failure_of_the_open_market_is_an_error_that_the_command_line_can_tell(tmp_path, monkeypatch):
+    async def leader(*_, **__):
+        return "n1"
+
+    async def fail(*_):
+        raise NoQuorumError("no leader")
+
+    monkeypatch.setattr(scenario, "are_free", lambda _: False)
+    monkeypatch.setattr(LocalCluster, "start", lambda _: None)
+    monkeypatch.setattr(LocalCluster, "wait_for_leader", leader)
+    monkeypatch.setattr(scenario.Run, "_watch", leader)
+    monkeypatch.setattr(Trader, "run", fail)
+    with pytest.raises(NoQuorumError):
+        await scenario.run_open_market(tmp_path, print, print, kill_leader_every_s=None, seed=1, commands_per_s=1)
