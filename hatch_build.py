@@ -164,6 +164,7 @@ class CompiledHook(BuildHookInterface[Any]):
 
     def dependencies(self) -> list[str]:
         """mypyc, and those run-time dependencies that the compiled modules import, for their types."""
+        self._require_supported_python()
         if self._reason_not_to_compile():
             return []
         root = Path(self.root)
@@ -175,6 +176,7 @@ class CompiledHook(BuildHookInterface[Any]):
         return [*pyproject["dependency-groups"]["compiler"], *typed]
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        self._require_supported_python()
         if version == "editable":
             return
         reason = self._reason_not_to_compile() or self._compile(build_data)
@@ -184,6 +186,16 @@ class CompiledHook(BuildHookInterface[Any]):
             self.app.abort(f"raftbook: {SWITCH}=1 requires a compiled engine, but {reason}.")
         else:
             self.app.display_warning(f"raftbook: installing the Python modules as they are, because {reason}.")
+
+    def _require_supported_python(self) -> None:
+        """Pip checks this only after the build, which takes minutes."""
+        project, python = self.metadata.core, ".".join(map(str, sys.version_info[:3]))
+        if not project.python_constraint.contains(python):
+            versions = re.findall(r"Python :: (3\.\d+)", " ".join(project.classifiers))
+            self.app.abort(
+                f"raftbook: this is Python {python}, and raftbook needs one of {', '.join(versions)}. Create the "
+                f"virtual environment with one of them, for example: python{versions[-1]} -m venv --clear venv"
+            )
 
     def _reason_not_to_compile(self) -> str:
         """Empty if there is none."""

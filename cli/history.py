@@ -73,7 +73,7 @@ def export(
     file_format: str | None = options.choice(
         "--format",
         [member.value for member in Format],
-        "Default: what the name of the file ends with, otherwise csv. parquet needs `pip install raftbook[parquet]`.",
+        "Default: what the name of the file ends with, otherwise csv. parquet needs `pip install pyarrow`.",
     ),
     account: OfAccount = None,
     symbol: options.SymbolFilter = None,

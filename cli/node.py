@@ -13,7 +13,7 @@ import typer
 from cli import completion, options
 from cli.access import Access, talk
 from cli.errors import WrongUsageError, tell
-from cli.output import print_result
+from cli.output import print_result, wants_table
 
 if TYPE_CHECKING:
     from raftbook.node.config import Config
@@ -48,12 +48,36 @@ DataDir = Annotated[
 
 
 @app.command()
-def start(config: ConfigFile, node_id: NodeId, data_dir: DataDir = None, output: options.Output = None) -> None:
+def start(
+    config: ConfigFile,
+    node_id: str | None = options.text(
+        "--id",
+        "ID",
+        "The id of this node in the configuration. Not needed if it has only one node.",
+        autocompletion=completion.node_ids,
+    ),
+    data_dir: DataDir = None,
+    output: options.Output = None,
+) -> None:
     """Runs one node until SIGTERM or Ctrl-C. It answers all open requests before it stops."""
     from raftbook.node.runner import run
 
-    del output  # A node's output is its log, on standard error.
-    raise typer.Exit(run(_loaded(config), node_id, data_dir))
+    loaded = _loaded(config)
+    own_id = _only_node(loaded) if node_id is None else node_id
+
+    def announce(_: NodeService) -> bool:
+        if wants_table(output):  # Programs find the address in the log, on standard error.
+            print(f"{own_id} is running. Open {loaded.url(own_id)}/, or press Ctrl-C to stop it.", flush=True)
+        return True
+
+    raise typer.Exit(run(loaded, own_id, data_dir, until=announce, stays=True))
+
+
+def _only_node(config: Config) -> str:
+    ids = [node.id for node in config.nodes]
+    if len(ids) > 1:
+        raise WrongUsageError(f"cluster {config.cluster.name} has the nodes {', '.join(ids)}; name this one with --id")
+    return ids[0]
 
 
 def _loaded(config: str | Path) -> Config:

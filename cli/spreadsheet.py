@@ -181,7 +181,7 @@ def _parquet(path: Path, what: str) -> Iterator[Callable[[Json], object]]:
         import pyarrow as pa
         from pyarrow import parquet
     except ModuleNotFoundError as error:
-        raise WrongUsageError("parquet needs another package: pip install 'raftbook[parquet]'") from error
+        raise WrongUsageError("parquet needs another package: pip install pyarrow") from error
     from msgspec.structs import fields
 
     from raftbook.json_format import answers

@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. A test checks that nodes have every metric used here (tests/deploy/test_monitoring.py).
+# `alerting` in prometheus.yml says where alerts go.
 groups:
   - name: raftbook
     rules:

@@ -3,11 +3,12 @@
 #   docker compose --file deploy/compose.yaml up --build --detach
 #   docker compose --file deploy/compose.yaml run --rm cli cluster status
 
-x-node: &node
+x-image: &image
   image: raftbook
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
+  pull_policy: never                # n1 builds it. An image of this name in a registry would be a stranger's.
+
+x-node: &node
+  <<: *image
   restart: unless-stopped           # After a reboot too. A node that has halted refuses to start, and its log says what to do.
   stop_grace_period: 20s            # Handing over, draining and settling take up to 10 s.
   read_only: true
@@ -22,6 +23,7 @@ x-node: &node
 services:
   n1:
     <<: *node
+    build: {context: .., dockerfile: deploy/Dockerfile}
     hostname: n1
     command: [node, start, --config, /etc/raftbook/raftbook.toml, --id, n1]
     environment: {RAFTBOOK_URL: "https://n1:8101", RAFTBOOK_CA_FILE: /run/secrets/ca}
@@ -51,7 +53,7 @@ services:
     ports: ["127.0.0.1:8103:8101"]
 
   cli:
-    image: raftbook
+    <<: *image
     profiles: [tools]
     environment:
       RAFTBOOK_URL: "https://n1:8101,https://n2:8101,https://n3:8101"

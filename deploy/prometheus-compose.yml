@@ -6,6 +6,9 @@ global:
 rule_files:
   - alerts.yml
 
+# Nobody is notified of alerts: they appear only at http://127.0.0.1:9090/alerts. To send them to an Alertmanager, copy
+# `alerting` from prometheus.yml.
+
 scrape_configs:
   - job_name: raftbook
     scheme: https

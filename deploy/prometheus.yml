@@ -6,6 +6,12 @@ global:
 rule_files:
   - alerts.yml
 
+# Alerts go to this Alertmanager, which sends the mails or messages. Without it, they appear only on the page /alerts.
+alerting:
+  alertmanagers:
+    - static_configs:
+        - targets: ["alertmanager.example.com:9093"]
+
 scrape_configs:
   - job_name: raftbook
     scheme: https

@@ -129,7 +129,7 @@ def encoded_histogram(times_s: Sequence[float]) -> str:
     try:
         from hdrh.histogram import HdrHistogram
     except ImportError as error:
-        raise BenchmarkFailedError('HdrHistogram is not installed; run: pip install "raftbook[bench]"') from error
+        raise BenchmarkFailedError("HdrHistogram is not installed; run: pip install hdrhistogram") from error
     histogram = HdrHistogram(1, _LONGEST_US, 3)
     for time_us, times in Counter(min(max(1, round(1e6 * time_s)), _LONGEST_US) for time_s in times_s).items():
         histogram.record_value(time_us, times)

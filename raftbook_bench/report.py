@@ -87,7 +87,7 @@ def check_picture(path: Path) -> None:
     try:
         import matplotlib.figure  # noqa: F401
     except ImportError as error:
-        raise BenchmarkFailedError('matplotlib is not installed; run: pip install "raftbook[bench]"') from error
+        raise BenchmarkFailedError("matplotlib is not installed; run: pip install matplotlib") from error
 
 
 def draw(path: Path, machine: dict[str, Any], measured: Sequence[Measurement]) -> None:

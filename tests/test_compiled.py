@@ -85,7 +85,8 @@ def requirements_of_a_build():
 def initialize(root=PROJECT_ROOT, version="standard"):
     """What the hook changes about a wheel of Python modules."""
     build_data = {}
-    hatch_build.CompiledHook(str(root), {}, None, None, "", "wheel").initialize(version, build_data)
+    metadata = WheelBuilder(str(PROJECT_ROOT)).metadata
+    hatch_build.CompiledHook(str(root), {}, None, metadata, "", "wheel").initialize(version, build_data)
     return build_data
 
 
@@ -131,6 +132,16 @@ def test_a_build_that_must_compile_fails_where_it_cannot(monkeypatch, capfd):
     with pytest.raises(SystemExit):
         initialize()
     assert "RAFTBOOK_COMPILED=1 requires a compiled engine, but there is no" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("python", [(3, 10, 19), (3, 14, 0)])
+@pytest.mark.parametrize("step", [requirements_of_a_build, initialize])
+def test_a_python_that_is_not_supported_is_refused_before_anything_is_compiled(monkeypatch, capfd, python, step):
+    monkeypatch.setenv(hatch_build.SWITCH, "0")
+    monkeypatch.setattr(sys, "version_info", python)
+    with pytest.raises(SystemExit):
+        step()
+    assert "raftbook needs one of 3.11, 3.12, 3.13" in capfd.readouterr().err
 
 
 def test_an_editable_install_is_never_compiled(monkeypatch):

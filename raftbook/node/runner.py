@@ -235,6 +235,7 @@ async def _serve(
         cluster_id=service.cluster_id,
         peer_address=node.peer_address,
         api_address=node.api_address,
+        page=f"{config.url(node_id)}/",
         tls=tls is not None,
         applied_index=service.state.index,
         origin=folder.origin,

@@ -205,6 +205,7 @@ class TestWrongUsage:
                 ["ID: 'N4' is not valid", "1 to 32 of a-z 0-9 -"],
             ),
             (("node", "start", "--id", "n1"), ["--config"]),
+            (("node", "start", "--config", "local-3"), ["n1, n2, n3", "--id"]),
             (("demo", "--seconds", "-3"), ["--seconds"]),
             (("match", "--instrument", "ACME,price_decimals=99,quantity_decimals=0"), ["price_decimals", "18"]),
         ],

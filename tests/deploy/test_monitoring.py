@@ -142,6 +142,21 @@ def test_the_image_has_fixed_versions_and_ends_as_nobody_special():
     assert "raftbook" in scripts
 
 
+def test_compose_builds_its_image_once_and_never_pulls_it():
+    own = [service for service in loaded("compose.yaml")["services"].values() if service["image"] == "raftbook"]
+    assert [service["pull_policy"] for service in own] == ["never"] * 4
+    assert sum("build" in service for service in own) == 1
+
+
+def test_the_unit_and_its_drop_in_give_the_node_each_credential():
+    unit = (DEPLOY / "raftbook@.service").read_text() + (DEPLOY / "hmac.conf").read_text()
+    unit = unit.replace("%d", "/credentials").replace("%i", "n1")
+    environment = dict(re.findall(r"^Environment=(\w+)=(.*)$", unit, re.MULTILINE))
+    security = load_config(DEPLOY / "raftbook.toml", environment).security
+    credentials = {f"/credentials/{name}" for name in re.findall(r"^LoadCredential=(.*):", unit, re.MULTILINE)}
+    assert {*map(str, security.tls_files("n1")), security.hmac_master_file} == credentials
+
+
 def test_containers_come_back_after_a_reboot_of_their_host():
     for name, service in loaded("compose.yaml")["services"].items():
         assert service.get("restart") == (None if name == "cli" else "unless-stopped"), name
@@ -151,6 +166,9 @@ def test_containers_come_back_after_a_reboot_of_their_host():
 def test_systemd_has_no_objection_to_the_unit(tmp_path):
     unit = (DEPLOY / "raftbook@.service").read_text()
     (tmp_path / "raftbook@.service").write_text(unit.replace("/opt/raftbook/bin/raftbook", "/bin/true"))
+
+    (tmp_path / "raftbook@.service.d").mkdir()
+    shutil.copy(DEPLOY / "hmac.conf", tmp_path / "raftbook@.service.d")
 
     def verified() -> str:
         command = ["systemd-analyze", "verify", "--man=no", str(tmp_path / "raftbook@n1.service")]

@@ -127,3 +127,22 @@ def test_a_node_may_run_until_a_condition_is_met(tmp_path, condition, exit_code,
     assert ended.returncode == exit_code, ended.stderr
     assert words in ended.stdout + ended.stderr
     assert "node drains" in ended.stderr
+
+
+def test_the_only_node_starts_without_an_id_and_says_where_its_page_is(tmp_path):
+    peer, api = free_ports(2)
+    (tmp_path / "one.toml").write_text(
+        '[cluster]\nname = "one"\n[limits]\nstorage_reserve_bytes = 1048576\n'
+        f'[[nodes]]\nid = "solo"\npeer_address = "127.0.0.1:{peer}"\napi_address = "127.0.0.1:{api}"\n'
+    )
+    command = [sys.executable, "-m", "raftbook", "node", "start", "--config", "one.toml", "--output", "table"]
+    page = f"http://127.0.0.1:{api}/"
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as node:
+        try:
+            assert node.stdout.readline().startswith(f"solo is running. Open {page}, ")
+            assert "<title>" in httpx.get(page, timeout=60, trust_env=False).text
+        finally:
+            node.terminate()
+        log = node.communicate()[1]
+    assert node.returncode == 0
+    assert f'"page": "{page}"' in log

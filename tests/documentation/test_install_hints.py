@@ -1,0 +1,17 @@
+"""raftbook is not on PyPI. Installing it by name could fetch a stranger's package."""
+
+from __future__ import annotations
+
+import re
+
+from cli.local_cluster import PROJECT_FOLDER
+
+BY_NAME = re.compile(r"""(?:pipx?|uv tool) install\s+(?:-\S+\s+)*["'`]?raftbook|raftbook\[""")
+
+
+def test_nothing_says_to_install_raftbook_by_name():
+    folders = ("docs", "deploy", "cli", "raftbook", "raftbook_bench")
+    files = [
+        path for folder in folders for path in (PROJECT_FOLDER / folder).rglob("*") if path.suffix in (".md", ".py")
+    ]
+    assert [path for path in (*files, *PROJECT_FOLDER.glob("*.md")) if BY_NAME.search(path.read_text())] == []
