@@ -189,7 +189,7 @@ def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> 
     parse_config(dumps(config), file="the configuration for practice", environ={})  # Checks the id of the node.
     restored = restore_for_practice(source, config, config.nodes[0].id)
     try:
-        config_file.write_text(dumps(replace(config, cluster=replace(config.cluster, id=restored.cluster_id))))
+        config_file.write_text(dumps(replace(config, cluster=replace(config.cluster, id=restored.cluster_id))), "utf-8")
     except OSError as error:
         raise StorageError(f"cannot write {config_file}: {error.strerror}; give another --data-dir") from error
     return restored

@@ -17,6 +17,7 @@ import typer
 from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from cli.errors import BROKEN_PIPE_EXIT_CODE, ExitCode, WrongUsageError, option_of, sentence_of, tell
+from cli.output import write_in_any_locale
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 
 
@@ -227,6 +228,7 @@ class RootGroup(Group):
         **extra: Any,
     ) -> Any:
         """Runs the command in `args` and exits with its code. Returns the code instead if `standalone_mode` is off."""
+        write_in_any_locale()
         try:
             exit_code = super().main(args, prog_name, complete_var, False, windows_expand_args, **extra)
         except typer.TyperException as error:

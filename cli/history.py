@@ -13,7 +13,7 @@ from cli.access import Access, talk
 from cli.errors import WrongUsageError, tell
 from cli.output import print_result
 from cli.render import FILLS
-from cli.spreadsheet import COLUMNS, FILL_COLUMNS, STANDARD_OUTPUT, Format, exporter_for, print_rows
+from cli.spreadsheet import COLUMNS, FILL_COLUMNS, STANDARD_OUTPUT, Format, exporter_for, format_of, print_rows
 from cli.tables import FittingTable
 
 app = typer.Typer()
@@ -90,9 +90,8 @@ def export(
     if what == "trades" and account is not None:
         raise WrongUsageError("trades are of two accounts; use --what fills with --account")
 
-    named = next((member for member in Format if file.suffix == f".{member}"), Format.CSV)
     with (
-        exporter_for(file, Format(file_format or named), what) as write,
+        exporter_for(file, format_of(file, Format(file_format) if file_format else None), what) as write,
         progress_bar(f"exporting {what}", None) as advance,
     ):
 

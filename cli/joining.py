@@ -122,7 +122,7 @@ async def join_cluster(client: RaftbookClient, wish: Wish) -> Prepared:
         if files is not None:
             await files.obtain(inviter, at_least=client.log_index)
         written = config_file.with_suffix(".new")
-        written.write_text(text)
+        written.write_text(text, encoding="utf-8")
         written.replace(config_file)
     except (OSError, RaftbookError) as error:
         raise RefusedError(

@@ -177,7 +177,7 @@ class LocalCluster:
         self.folder.mkdir(parents=True, exist_ok=True)
         for node_id in node_ids or self.node_ids:
             assert not self.is_running(node_id), f"{node_id} runs already"
-            self.config_path(node_id).write_text(dumps(self._config_seen_by(node_id)))
+            self.config_path(node_id).write_text(dumps(self._config_seen_by(node_id)), encoding="utf-8")
             self.run(node_id, "node", "start", "--config", str(self.config_path(node_id)), "--id", node_id)
 
     def run(self, node_id: str, *arguments: str) -> None:

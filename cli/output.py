@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import codecs
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from enum import StrEnum
-from typing import TYPE_CHECKING, TypeVar
+from io import TextIOWrapper
+from typing import TYPE_CHECKING, Final, TypeVar
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -19,6 +21,25 @@ class OutputFormat(StrEnum):
     TABLE = "table"
     JSON = "json"
     CSV = "csv"
+
+
+_LOOK_ALIKES: Final = dict(zip("…·µ“”\u2212█▉▊▋▌▍▎▏▐▲▼●○★✕", '~.u""-#####|||#^v*o*x', strict=True))
+"""One character for one, so that tables keep their columns."""
+
+
+def write_in_any_locale() -> None:
+    """Makes standard output replace the characters that its encoding lacks. Python would raise an error."""
+    codecs.register_error("look-alike", _look_alike)
+    if isinstance(sys.stdout, TextIOWrapper):
+        sys.stdout.reconfigure(errors="look-alike")
+
+
+def _look_alike(error: UnicodeError) -> tuple[str | bytes, int]:
+    assert isinstance(error, UnicodeEncodeError)
+    character = error.object[error.start]
+    if "\udc80" <= character <= "\udcff":  # A byte of a file's name that the locale could not read.
+        return character.encode(errors="surrogateescape"), error.start + 1
+    return _LOOK_ALIKES.get(character, "?"), error.start + 1
 
 
 def wants_table(output: OutputFormat | None) -> bool:

@@ -238,7 +238,7 @@ def _find_faults(jobs: int, write: str | None, output: OutputFormat | None) -> i
 
     findings = find_all(jobs, on_finding)
     if write is not None:
-        Path(write).write_text(before + as_markdown(findings) + after)
+        Path(write).write_text(before + as_markdown(findings) + after, encoding="utf-8")
     rows = [
         {"remedy": f.remedy.name, "source": f.remedy.source, "seed": f.seed, "tried": f.tried, "shows": f.words}
         for f in findings
@@ -252,7 +252,7 @@ def _find_faults(jobs: int, write: str | None, output: OutputFormat | None) -> i
 
 def _around_the_table(path: Path) -> tuple[str, str]:
     try:
-        text = path.read_text()
+        text = path.read_text(encoding="utf-8")
     except OSError as error:
         raise WrongUsageError(f"cannot read {path}: {error.strerror}; --write takes a file with a table") from error
     before, begin, rest = text.partition(TABLE_BEGINS)

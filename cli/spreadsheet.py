@@ -130,18 +130,42 @@ COLUMNS: Final = {
     "transfers": TRANSFER_COLUMNS,
 }
 _ROWS_PER_GROUP: Final = 100_000
+_ENDINGS: Final = {**{f".{member}": member for member in Format}, ".ndjson": Format.JSONL, ".pq": Format.PARQUET}
+_OTHER_ENDINGS: Final = frozenset(
+    {".xlsx", ".xlsm", ".xlsb", ".xls", ".ods", ".numbers", ".tsv", ".tab", ".json", ".xml", ".yaml", ".yml", ".toml"}
+    | {".html", ".htm", ".md", ".pdf", ".doc", ".docx", ".sql", ".db", ".sqlite", ".sqlite3", ".duckdb"}
+    | {".feather", ".arrow", ".ipc", ".avro", ".orc", ".h5", ".hdf5", ".pkl", ".pickle", ".npy", ".npz", ".mat", ".dta"}
+    | {".gz", ".tgz", ".zip", ".bz2", ".xz", ".zst", ".lz4", ".7z", ".rar", ".tar"}
+)
+"""They promise a format that raftbook does not write. Others, such as .txt or a date, promise none."""
+
+
+def format_of(path: Path, wanted: Format | None) -> Format:
+    """The format that the name and --format agree on. Raises WrongUsageError. Pure."""
+    ending = path.suffix.lower()
+    if (ending, wanted) == (".json", Format.JSONL):  # Many programs give JSON lines this name.
+        return Format.JSONL
+    if ending in _OTHER_ENDINGS:
+        raise WrongUsageError(
+            f"raftbook does not write {ending} files; end the name with .csv (for spreadsheets), .jsonl or .parquet"
+        )
+    named = _ENDINGS.get(ending)
+    if wanted is not None and named not in (None, wanted):
+        raise WrongUsageError(f"the name {path} says {named}, but --format says {wanted}; change one of them")
+    return wanted or named or Format.CSV
 
 
 @contextmanager
 def _replaced_at_the_end(path: Path) -> Iterator[Path]:
-    """Yields where to write. If there is a file at `path` already, it stays as it is until the new one is complete."""
-    if not path.is_file():
+    """Yields where to write. The file at `path` appears, or replaces the old one, only when it is complete."""
+    if path.exists() and not path.is_file():  # A pipe or a device.
         yield path
         return
     old = path.resolve()
     new = old.with_name(f"{old.name}.new")
     try:
-        new.touch(old.stat().st_mode)
+        if old.exists():
+            new.touch(old.stat().st_mode)
         yield new
         new.replace(old)
     finally:

@@ -82,6 +82,40 @@ def test_wrong_usage_says_what_to_do(raftbook, arguments, said):
     assert (finished.exit_code, said in finished.stderr) == (2, True), finished.stderr
 
 
+@pytest.fixture
+def one_fill(monkeypatch):
+    async def pages(*_, **__):
+        yield Table([{"trade_id": 1}])
+
+    monkeypatch.setattr(RaftbookClient, "history", pages)
+
+
+@pytest.mark.usefixtures("one_fill")
+@pytest.mark.parametrize(
+    ("words", "beginning"),
+    [
+        ("FILLS.JSONL", b"{"),
+        ("fills.ndjson", b"{"),
+        ("fills.json --format jsonl", b"{"),
+        ("fills.txt", b"trade_id,"),
+        ("fills.2026-12-01", b"trade_id,"),
+        ("fills.xlsx", None),
+        ("fills.xlsx --format csv", None),
+        ("fills.csv.gz", None),
+        ("fills.json", None),
+        ("fills.parquet --format csv", None),
+    ],
+)
+def test_an_export_writes_what_its_name_says_or_nothing(words, beginning, tmp_path):
+    name, *more = words.split()
+    finished = CliRunner().invoke(app, ["history", "export", str(tmp_path / name), *more])
+    if beginning is None:
+        assert (finished.exit_code, list(tmp_path.iterdir())) == (2, [])
+        assert name.rpartition(".")[2] in finished.stderr
+    else:
+        assert (tmp_path / name).read_bytes().startswith(beginning)
+
+
 def test_an_export_tells_what_the_node_of_any_page_misses(monkeypatch, tmp_path):
     async def pages(*_, **__):
         for complete_from in (7, 0):
@@ -111,6 +145,7 @@ def test_an_export_that_fails_leaves_the_old_file_as_it_was(file_format, monkeyp
     export = ["history", "export", str(file), "--format", file_format]
     assert CliRunner().invoke(app, export).exit_code == 1
     assert file.read_text() == "the old one"
+    assert CliRunner().invoke(app, ["history", "export", f"{file}-2", "--format", file_format]).exit_code == 1
     fails = False
     assert CliRunner().invoke(app, export).exit_code == 0
     assert b"the old one" not in file.read_bytes()

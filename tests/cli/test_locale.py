@@ -1,0 +1,17 @@
+"""Output does not fail if the locale lacks one of its characters."""
+
+from __future__ import annotations
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.main import app
+
+
+@pytest.mark.parametrize("charset", ["ascii", "latin-1"])
+def test_help_and_messages_get_other_characters(charset):
+    runner = CliRunner(charset=charset)
+    result = runner.invoke(app, ["match", "--help"])
+    assert (result.exit_code, "lot_size=1," in result.stdout) == (0, True)
+    result = runner.invoke(app, ["match", "-o", "table"], input='{"op":"tick","\\u4fa1":1}\n')
+    assert (result.exit_code, "'?': unknown field" in result.stdout) == (0, True), result.output
