@@ -52,7 +52,16 @@ def wants_table(output: OutputFormat | None) -> bool:
 def print_json(value: object) -> None:
     from raftbook.json_format import dumps
 
-    write_lines([dumps(value)])
+    try:
+        line = dumps(value)
+    except UnicodeEncodeError:  # It holds the name of a file that the locale could not read.
+        import json
+
+        from msgspec import to_builtins
+
+        text = json.dumps(to_builtins(value), ensure_ascii=False, separators=(",", ":"))
+        line = text.encode(errors="surrogateescape").decode(errors="replace").encode()
+    write_lines([line])
 
 
 def write_lines(lines: Iterable[bytes]) -> None:

@@ -66,7 +66,7 @@ def sheet_of_text(text: bytes) -> Sheet:
         decoded = text.decode()
     except UnicodeDecodeError:
         decoded = text.decode("cp1252", errors="replace")  # What Excel on Windows saves as plain CSV.
-    lines = decoded.split("\n")
+    lines = [f"{line}\n" for line in decoded.split("\n")]  # csv would join the lines of a cell without this.
     delimiter = _delimiter(lines)
 
     def rows() -> Iterator[Row]:

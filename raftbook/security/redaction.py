@@ -22,6 +22,8 @@ _WORD: Final = re.compile(r'(?:[^\s"\\,\x1b]|\\u|,(?!https?://))+')
 _CLOSING: Final = "'`,;:.!)]}>"
 """Characters at the end of a word that are more likely part of the sentence than of the URL."""
 _QUERY: Final = re.compile(r"[?#]|%3f|%23", re.IGNORECASE)
+_CELL_ERROR: Final = re.compile(r"#(N/A|N/D|DIV/0)[!;]*")
+"""Errors of spreadsheets that look like the fragment of a URL."""
 _PORT: Final = re.compile(r"[0-9]{0,5}", re.ASCII)
 
 
@@ -36,7 +38,7 @@ def redacted(text: str) -> str:
 
 def _redacted_word(match: Match[str]) -> str:
     word = match[0]
-    if "/" not in word:
+    if "/" not in word or _CELL_ERROR.fullmatch(word):
         return word
     url = word.rstrip(_CLOSING)
     before, slashes, rest = url.partition("//")

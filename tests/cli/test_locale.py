@@ -6,6 +6,7 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.main import app
+from cli.output import print_json
 
 
 @pytest.mark.parametrize("charset", ["ascii", "latin-1"])
@@ -15,3 +16,8 @@ def test_help_and_messages_get_other_characters(charset):
     assert (result.exit_code, "lot_size=1," in result.stdout) == (0, True)
     result = runner.invoke(app, ["match", "-o", "table"], input='{"op":"tick","\\u4fa1":1}\n')
     assert (result.exit_code, "'?': unknown field" in result.stdout) == (0, True), result.output
+
+
+def test_json_holds_the_name_of_a_file_that_the_locale_cannot_read(capsysbinary):
+    print_json({"file": "füllen.csv".encode().decode("ascii", errors="surrogateescape")})
+    assert capsysbinary.readouterr().out.decode() == '{"file":"füllen.csv"}\n'

@@ -43,6 +43,15 @@ def ids(text, **options):
     return [command.client_order_id for command in order_file(text, **options).commands()]
 
 
+@pytest.mark.parametrize("error", ["#N/A", "#DIV/0!"])
+def test_the_error_of_a_cell_is_not_hidden_like_a_secret(error, tmp_path):
+    file = tmp_path / "orders.csv"
+    file.write_text(f"symbol,side,qty,price,account\nACME,buy,1,2,{error}\n")
+    result = CliRunner().invoke(app, ["submit", "--file", str(file)])
+    assert result.exit_code == 2
+    assert f"cell E2 (column 'account') holds the error {error}; correct it; nothing was submitted" in result.stderr
+
+
 class TestIds:
     def test_are_the_same_whenever_the_file_is_read(self):
         text = text_of(ORDER, OTHER, ORDER)

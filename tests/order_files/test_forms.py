@@ -117,6 +117,11 @@ def test_a_comma_without_quotes_does_not_cut_off_the_decimals():
     ]
 
 
+def test_the_lines_of_a_cell_do_not_become_one_number():
+    with pytest.raises(InvalidCommandError, match=r"quantity: .* is not a decimal number"):
+        read('symbol,side,qty,"Limit\nPrice"\nACME,buy,"10\n5",2\n')
+
+
 @pytest.mark.parametrize("error", ["#N/A", "#REF!", "#NAME?", "#DIV/0!", "#WERT!", "#####", "Err:502"])
 def test_an_error_that_a_spreadsheet_wrote_into_csv_is_no_value(error):
     assert faults(f"symbol,side,qty,price,ClOrdID\nACME,buy,1,2,{error}\n") == [
