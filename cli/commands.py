@@ -210,6 +210,11 @@ class RootGroup(Group):
                 raise
             tell("this command does not run on Windows; use raftbook in WSL (`wsl --install`), on Linux or on macOS")
             raise typer.Exit(ExitCode.FAILED) from error
+        except UnicodeEncodeError as error:
+            if error.reason != "surrogates not allowed":  # Python keeps unreadable bytes of arguments as surrogates.
+                raise
+            tell("an argument has characters that this locale cannot read; check it, or set LC_ALL=C.UTF-8")
+            raise typer.Exit(ExitCode.WRONG_USAGE) from error
         except BrokenPipeError as error:
             # Redirect standard output to the null device, so that Python's last flush does not fail as well.
             null = os.open(os.devnull, os.O_WRONLY)

@@ -7,6 +7,7 @@ from typer.testing import CliRunner
 
 from cli.main import app
 from cli.output import print_json
+from tests.cli.served_node import served_node
 
 
 @pytest.mark.parametrize("charset", ["ascii", "latin-1"])
@@ -21,3 +22,9 @@ def test_help_and_messages_get_other_characters(charset):
 def test_json_holds_the_name_of_a_file_that_the_locale_cannot_read(capsysbinary):
     print_json({"file": "füllen.csv".encode().decode("ascii", errors="surrogateescape")})
     assert capsysbinary.readouterr().out.decode() == '{"file":"füllen.csv"}\n'
+
+
+def test_an_argument_that_the_locale_cannot_read_is_wrong_usage():
+    with served_node() as url:
+        result = CliRunner().invoke(app, ["orders", "--account", "\udcfc", "--url", url])
+    assert (result.exit_code, "this locale cannot read" in result.stderr) == (2, True)
