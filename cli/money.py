@@ -65,7 +65,7 @@ submits(
     "add asset",
     AddAsset,
     "Adds an asset, which accounts can then have: a currency, a coin or a share.",
-    decimals="How many decimals its amounts have. It is fixed.",
+    decimals="How many decimals its amounts have. Until the asset is in use, add it again to correct them.",
 )
 
 

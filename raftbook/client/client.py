@@ -302,7 +302,7 @@ class RaftbookClient:
         return await self.submit({"op": "uncross", **texts(symbol=symbol, status=status)})
 
     async def add_asset(self, asset: str, decimals: int) -> Report:
-        """Adds an asset, which accounts can then have. Its amounts have `decimals` decimals for ever."""
+        """Adds an asset, which accounts can then have. Until it is in use, add it again to correct its `decimals`."""
         return await self.submit({"op": "add_asset", **texts(asset=asset), "decimals": decimals})
 
     async def deposit(self, account: str, asset: str, amount: str, *, reference: str) -> Report:

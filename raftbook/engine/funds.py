@@ -24,6 +24,7 @@ from raftbook.vocabulary.commands import Deposit, Transfer, Withdraw
 from raftbook.vocabulary.records import AssetRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 from raftbook.vocabulary.types import (
+    ASSET_CORRECTION_LEVEL,
     MAX_INTEGER,
     TRANSFER_LIMIT_LEVEL,
     TRANSFERS_KEPT_NS,
@@ -50,13 +51,25 @@ _TYPES: Final = {Deposit: TransferType.DEPOSIT, Withdraw: TransferType.WITHDRAW,
 
 
 def add_asset(state: State, command: AddAsset) -> None:
-    """O(1)."""
-    if command.asset in state.funds.assets:
+    """Add an asset, O(1), or correct the decimals of one that is not in use, O(instruments)."""
+    record = AssetRecord(command.asset, command.decimals)
+    known = state.funds.assets.get(command.asset)
+    if known is not None and (known == record or state.feature_level < ASSET_CORRECTION_LEVEL):
         state.refuse(Reason.ASSET_EXISTS)
+    elif known is not None and _is_in_use(state, known.asset):
+        detail = f"{known.asset} is in use, so it keeps its {known.decimals} decimals; add an asset with another name"
+        state.refuse(Reason.ASSET_EXISTS, detail)
     else:
-        record = AssetRecord(command.asset, command.decimals)
         state.funds.add_asset(record)
         state.journal.changed(ASSET_ADDED, record)
+
+
+def _is_in_use(state: State, asset: str) -> bool:
+    """Whether the state has an amount in its units. Without `came_in` and credit, every balance is zero."""
+    funds = state.funds
+    if funds.came_in[asset] or funds.credit[asset] or funds.transfer_counts.get(asset):
+        return True
+    return any(asset in (one.base_asset, one.quote_asset) for one in state.instruments.values())
 
 
 def transfer(state: State, command: MoneyCommand) -> None:

@@ -81,9 +81,10 @@ class Funds:
 
     `transfers` holds, for each account and by reference, what was answered, the oldest first. From feature level 4 on,
     `queue` has those of all accounts, in the order in which they are forgotten. Before, it is None.
+    `transfer_counts` says for each asset how many of them were accepted.
     """
 
-    __slots__ = ("assets", "came_in", "credit", "queue", "transfers")
+    __slots__ = ("assets", "came_in", "credit", "queue", "transfer_counts", "transfers")
 
     def __init__(self) -> None:
         self.assets: dict[str, AssetRecord] = {}
@@ -91,6 +92,7 @@ class Funds:
         self.credit: dict[str, int] = {}
         self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
         self.queue: deque[AnsweredTransfer] | None = None
+        self.transfer_counts: dict[str, int] = {}
 
     def add_asset(self, record: AssetRecord) -> None:
         self.assets[record.asset] = record
@@ -109,12 +111,16 @@ class Funds:
         self.transfers.setdefault(answered.account, OrderedDict())[answered.reference] = answered
         if self.queue is not None:
             self.queue.append(answered)
+        if answered.reason is None:
+            self.transfer_counts[answered.asset] = self.transfer_counts.get(answered.asset, 0) + 1
 
     def forget(self, answered: AnsweredTransfer) -> None:
         of_account = self.transfers[answered.account]
         del of_account[answered.reference]
         if not of_account:
             del self.transfers[answered.account]
+        if answered.reason is None:
+            self.transfer_counts[answered.asset] -= 1
 
     def forget_old(self, account: str, now: int, kept: int) -> None:
         """At feature level 3: forget the account's old transfers, except its last `kept`. O(1) for each one."""

@@ -65,7 +65,9 @@ _ABOUT: Final[Mapping[str, str]] = {
         fees.
 
         A fee that is missing becomes 0. With `account` and without fees, the account pays the usual fees again.""",
-    "add_asset": "Adds an asset, which accounts can then have. It cannot be removed, and its `decimals` never change.",
+    "add_asset": """Adds an asset, which accounts can then have. It cannot be removed.
+
+        Until it is in use, add it again to correct its `decimals`. That needs feature level 4.""",
     "deposit": """Adds money that came from outside to the balance of an account.
 
         Send a deposit again with the same `reference` if its answer was lost. It counts once.""",

@@ -11,7 +11,7 @@ from raftbook.errors import ConfigError
 from raftbook.node.config import Address, Config, LimitsConfig, NodeConfig, RaftConfig, SecurityConfig, parse_address
 from raftbook.node.toml_tables import Table, shortened
 from raftbook.security.certificates import HOST_NAME_PATTERN
-from raftbook.vocabulary.commands import Command, Entry, Run
+from raftbook.vocabulary.commands import AddAsset, Command, Entry, Run
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
 
@@ -155,7 +155,12 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
     # At the end of time: when the cluster begins, a `not_after` may have passed.
     entry = Entry(MAX_INTEGER, (Run("configuration", 1, commands),))
     executions = Exchange(feature_level=NEWEST_LEVEL).apply(1, entry)
-    for execution, (_, table) in zip(executions, founding, strict=True):
+    assets: set[str] = set()
+    for execution, (command, table) in zip(executions, founding, strict=True):
+        if isinstance(command, AddAsset):
+            if command.asset in assets:  # The exchange would take the second one for a correction.
+                raise ConfigError(f"{table.file}: {table.header} asset exists; correct it there")
+            assets.add(command.asset)
         refusal = execution.events[-1]
         if isinstance(refusal, Rejection):
             why = refusal.detail or refusal.reason.value.replace("_", " ")

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.json_format import Json, decimal_text, record_to_json
-from raftbook.vocabulary.events import OrderEvent, Trade, TransferEvent
+from raftbook.vocabulary.events import AssetEvent, OrderEvent, Trade, TransferEvent
 from raftbook.vocabulary.types import EventKind, Number, Reason, Side, TransferType
 
 if TYPE_CHECKING:
@@ -75,6 +75,8 @@ class Audit:
                 self._trade(event)
             elif isinstance(event, TransferEvent) and not event.duplicate:
                 self._transfer(event)
+            elif isinstance(event, AssetEvent):
+                self.flows.pop(event.asset.asset, None)  # With other decimals, its sums begin again.
         for account in accounts | dict.fromkeys(movement.account for movement in self._movements):
             self._compare(account)
         return self._movements

@@ -123,9 +123,20 @@ class NaiveMoney:
     # Commands.
 
     def add_asset(self, command: AddAsset) -> None:
-        refuse_unless(command.asset not in self.assets, Reason.ASSET_EXISTS)
+        if command.asset in self.assets:
+            refuse_unless(self._records.feature_level >= 4, Reason.ASSET_EXISTS)
+            refuse_unless(command.decimals != self.assets[command.asset], Reason.ASSET_EXISTS)
+            refuse_unless(command.asset not in self._assets_in_use(), Reason.ASSET_EXISTS)
         self.assets[command.asset] = command.decimals
         self._records.tell(AssetEvent, EventKind.ASSET_ADDED, AssetRecord(command.asset, command.decimals))
+
+    def _assets_in_use(self) -> list[str | None]:
+        instruments = [book.instrument for book in self._records.books.values()]
+        return [
+            *(asset for instrument in instruments for asset in (instrument.base_asset, instrument.quote_asset)),
+            *(balance.asset for balance in self.told_balances()),
+            *(command.asset for command, _, reason in self._transfers if reason is None),
+        ]
 
     def units(self, asset: str, number: Number) -> int:
         refuse_unless(asset in self.assets, Reason.UNKNOWN_ASSET)

@@ -231,7 +231,7 @@ class RemoveNode(NamedTuple):
 
 
 class AddAsset(NamedTuple):
-    """An asset is what accounts have: a currency, a coin, a share. Its `decimals` never change."""
+    """An asset is what accounts have: a currency, a coin, a share. Its `decimals` are fixed once it is in use."""
 
     asset: Asset
     decimals: Decimals

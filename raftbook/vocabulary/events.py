@@ -256,7 +256,7 @@ class NodeEvent(Struct, frozen=True, array_like=True, gc=False):
 
 
 class AssetEvent(Struct, frozen=True, array_like=True, gc=False):
-    """An asset was added."""
+    """An asset was added, or has other decimals."""
 
     kind: EventKind
     log_index: Index

@@ -77,6 +77,9 @@ TRANSFER_LIMIT_LEVEL: Final = 4
 SPENT_INVITATIONS_LEVEL: Final = 4
 """From this feature level on, an invitation stays used after its node was removed."""
 
+ASSET_CORRECTION_LEVEL: Final = 4
+"""From this feature level on, an asset that is not in use can get other decimals."""
+
 PERCENT_DECIMALS: Final = 2
 """Decimals of a percentage: `price_band` and `market_protection` are integers in hundredths of a percent."""
 

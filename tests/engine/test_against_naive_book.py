@@ -317,6 +317,18 @@ def test_both_forget_the_same_references_and_invitations(seed):
     assert crowded_life(seed)["node_rejected: node_exists"]
 
 
+def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgotten():
+    both, one = SideBySide(closed_orders_kept=1), Number(1, 0)
+    both.apply(0, (RaiseLevel(4), AddAsset("USD", 0), AddAsset("LEFT", 0), AddAsset("STAYS", 0)))
+    both.apply(0, (Deposit("a", "LEFT", one, "in"), Withdraw("a", "LEFT", one, "out"), Deposit("a", "STAYS", one, "s")))
+    corrections = (AddAsset("LEFT", 2), AddAsset("STAYS", 2))
+    both.restore()
+    assert [execution.accepted for execution in both.apply(0, corrections)] == [False, False]
+    both.apply(31 * DAY_NS, tuple(Deposit("b", "USD", one, f"r{number}") for number in range(50)))
+    assert [execution.accepted for execution in both.apply(31 * DAY_NS, corrections)] == [True, False]
+    both.assert_equal_state()
+
+
 def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     """Or the comparison would say less than it seems to."""
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
@@ -432,6 +444,7 @@ runs = st.builds(
 )
 
 
+@pytest.mark.filterwarnings("ignore:the run of .* is not executed")
 @settings(max_examples=60)
 @given(st.lists(st.tuples(st.integers(0, 50), st.lists(runs, max_size=3)), max_size=8))
 def test_each_submission_is_executed_once_and_in_its_origins_order(entries):

@@ -66,6 +66,7 @@ def test_assets_and_deposits_become_commands_around_the_instruments():
         (ASSETS + INSTRUMENT + 'taker_fee = "101"\n', "[[instruments]] no. 1: "),
         (ASSETS + INSTRUMENT + 'taker_fee = "-1"\n', 'taker_fee: "-1" is below zero'),
         (ASSETS + ASSETS, "[[assets]] no. 3: asset exists; correct it there"),
+        (ASSETS + '[[assets]]\nasset = "USDT"\ndecimals = 2\n', "[[assets]] no. 3: asset exists; correct it there"),
         (
             '[[assets]]\nasset = "B T"\ndecimals = 8\n',
             "asset: 'B T' is not a valid asset; expected",
