@@ -13,6 +13,7 @@ from __future__ import annotations
 from itertools import chain
 from operator import index
 from typing import TYPE_CHECKING, Final, SupportsIndex
+from warnings import warn
 
 from mypy_extensions import mypyc_attr
 
@@ -164,14 +165,15 @@ class Exchange(State):
 
         `log_index` is above every earlier one. Log time never runs backwards: it is the entry's timestamp
         (nanoseconds), or the time before if that is later. A submission is executed if it is the next of its origin
-        (the first is number 1). One that was executed before is passed over, and so is one that leaves a gap, since
-        the log will bring it again after the missing one.
+        (the first is number 1). One that was executed before is passed over. So is a run that leaves a gap, with a
+        RuntimeWarning: a cluster's log brings it again after the missing one, but elsewhere its number is a mistake.
         """
         return list(self.execute_entry(log_index, entry))
 
     def execute_entry(self, log_index: SupportsIndex, entry: Entry) -> EntryResult:
         """As `apply`, but executions are made only for whoever asks the result for them."""
         entry = converted_entry(entry)
+        self._warn_of_gaps(entry)
         self._begin(index(log_index), entry.timestamp)
         for run in entry.runs:
             executed = self.watermarks.get(run.origin, 0)
@@ -181,6 +183,20 @@ class Exchange(State):
                     self.journal.end_command(self._execute_object(command))
                 self._end_run(run.origin, executed, len(run.commands) - first_new)
         return self._conclude()
+
+    def _warn_of_gaps(self, entry: Entry) -> None:
+        """Call this before anything changes, since a filter can turn a warning into an exception."""
+        following: dict[str, int] = {}
+        for run in entry.runs:
+            expected = following.get(run.origin, self.watermarks.get(run.origin, 0) + 1)
+            if run.first_sequence <= expected:
+                following[run.origin] = max(expected, run.first_sequence + len(run.commands))
+            elif run.commands:
+                message = (
+                    f"the run of {run.origin!r} begins with command {run.first_sequence}, but the next one of this "
+                    f"origin is {expected}, so the run is not executed; number the commands of an origin without gaps"
+                )
+                warn(message, RuntimeWarning, stacklevel=1)
 
     def execute(self, log_index: int, raw_entry: bytes) -> EntryResult:
         """As `execute_entry`, for an entry as it stands in the log. One that is not valid executes nothing.

@@ -89,10 +89,18 @@ class TestLog:
 
     def test_what_leaves_a_gap_is_passed_over_and_executed_when_it_comes_again(self):
         exchange = Exchange()
-        assert exchange.apply(1, Entry(0, (Run("n1.1", 2, (Tick(),)),))) == []
+        with pytest.warns(RuntimeWarning, match="'n1.1' begins with command 2, but the next one of this origin is 1"):
+            assert exchange.apply(1, Entry(0, (Run("n1.1", 2, (Tick(),)),))) == []
         assert exchange.watermarks == {}
         executions = exchange.apply(2, Entry(0, (Run("n1.1", 1, (Tick(),)), Run("n1.1", 2, (Tick(),)))))
         assert [execution.sequence for execution in executions] == [1, 2]
+
+    @pytest.mark.filterwarnings("error")
+    def test_nothing_is_executed_if_the_warning_of_a_gap_is_an_error(self):
+        exchange = Exchange()
+        with pytest.raises(RuntimeWarning, match="begins with command 3, but the next one of this origin is 2"):
+            exchange.apply(1, Entry(5, (Run("n1.1", 1, (Tick(),)), Run("n1.1", 3, (Tick(),)))))
+        assert exchange.to_snapshot() == Exchange().to_snapshot()
 
     def test_an_empty_run_does_nothing(self):
         exchange = Exchange()

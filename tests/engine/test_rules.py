@@ -167,8 +167,9 @@ def test_a_refusal_says_what_was_refused(command, reason):
 
 def test_a_run_that_is_passed_over_does_not_keep_back_those_behind_it():
     exchange = exchange_now()
-    again, gap, new = Run("n1.1", 1, (Tick(),)), Run("n1.1", 9, (Tick(),)), Run("n2.1", 1, (Tick(),))
-    executions = exchange.apply(3, Entry(NOW, (again, gap, new)))
+    again, gap, new = Run("n1.1", 1, (Tick(),)), Run("n1.1", 999, (Tick(),)), Run("n2.1", 1, (Tick(),))
+    with pytest.warns(RuntimeWarning, match="begins with command 999"):
+        executions = exchange.apply(3, Entry(NOW, (again, gap, new)))
     assert [(execution.origin, execution.sequence) for execution in executions] == [("n2.1", 1)]
 
 
