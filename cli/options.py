@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import inspect
 import math
-import time
 from collections.abc import Callable, Iterable
 from functools import wraps
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_type_hints
@@ -252,13 +251,9 @@ def whole_number(minimum: int) -> Callable[[str], int]:
     return parse
 
 
-_NEAR_NS: Final = 30 * 365 * 24 * 3600 * 10**9
-"""Thirty years. A number that is so near to now in another unit was probably meant in that unit."""
-
-
 def moment(value: str | int) -> int:
     """A parser of times: nanoseconds since the epoch, or ISO 8601 with an offset. Returns nanoseconds."""
-    from raftbook.json_format.iso_times import parse_time
+    from raftbook.json_format.iso_times import mistaken_unit, parse_time
 
     text = str(value)
     try:
@@ -267,17 +262,19 @@ def moment(value: str | int) -> int:
         raise typer.BadParameter(str(error)) from error
     if not 0 <= time_ns <= MAX_INTEGER:
         raise typer.BadParameter(f"'{text}' is out of range; the year must be between 1970 and 2262")
-    if mistake := mistaken_unit(time_ns, time.time_ns()):
+    if mistake := mistaken_unit(time_ns):
         raise typer.BadParameter(mistake)
     return time_ns
 
 
-def mistaken_unit(time_ns: int, now_ns: int) -> str:
-    """Says so if a time looks like seconds, milliseconds or microseconds instead of nanoseconds. Otherwise empty."""
-    for unit, nanoseconds in (("seconds", 10**9), ("milliseconds", 10**6), ("microseconds", 10**3)):
-        if abs(time_ns * nanoseconds - now_ns) < _NEAR_NS:
-            return f"{time_ns} looks like {unit}; write nanoseconds: {time_ns * nanoseconds}"
-    return ""
+def bound(value: str | int) -> int:
+    """A parser of the start or the end of a period: as `moment`, or a date. Returns nanoseconds."""
+    from raftbook.json_format.iso_times import parse_bound
+
+    try:
+        return parse_bound(str(value))
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from error
 
 
 def instrument_spec(value: str) -> AddInstrument:

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from array import array
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
@@ -23,9 +22,9 @@ from typing import IO, TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from cli.errors import WrongUsageError, tell
-from cli.options import mistaken_unit
 from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.json_format import Admit, Json, KeptConditions, command_from_json
+from raftbook.json_format.iso_times import mistaken_unit
 from raftbook.json_format.spellings import respelled
 from raftbook.order_files import Line, OrderFileReader, with_decided_numbers
 
@@ -123,7 +122,7 @@ def read_command(line: Line) -> FileCommand:
         return _UNNAMED
 
     command = command_of(line, name, KeptConditions())
-    if mistake := mistaken_unit(getattr(command, "expire_time", None) or 0, time.time_ns()):
+    if mistake := mistaken_unit(getattr(command, "expire_time", None) or 0):
         raise InvalidCommandError(f"expire_time: {mistake}", "expire_time")
     document = _document_of(line.text or b"")
     if not is_unnamed:

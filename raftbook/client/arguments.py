@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncIterable, Iterable, Mapping
+from datetime import date, datetime
 from typing import Final, TypeAlias, cast
 from urllib.parse import quote
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
 from raftbook.json_format.forms import FORMS
+from raftbook.json_format.iso_times import parse_bound, parse_time
 from raftbook.vocabulary.commands import Command
 
 CommandLike: TypeAlias = "Command | Mapping[str, object]"
 """A command as a mapping of its JSON fields, or as a value of `raftbook.vocabulary.commands`."""
+
+TimeLike: TypeAlias = int | str | datetime | date
+"""Nanoseconds since the epoch, a `datetime` with a time zone, a `date` (its start in UTC), or ISO 8601 text of these."""
 
 _FIELDS: Final = {"op"}.union(*(form.__struct_fields__ for form in FORMS.values()))
 _EXAMPLE: Final = (
@@ -37,12 +42,33 @@ def as_document(command: CommandLike) -> Mapping[str, object]:
     if isinstance(command, Mapping):
         command = command if isinstance(command, dict) else dict(command)
         document = _in_own_names(command)
+        if isinstance(expiry := document.get("expire_time"), date):
+            document = {**document, "expire_time": _expiry(expiry)}
         if document.get("op") == "new" and document.get("client_order_id") is None:
             return {**document, "client_order_id": f"cl-{secrets.token_hex(12)}"}
         return document
     if isinstance(command, Command):
         return command_to_json(command)
     raise TypeError(f"command: expected a mapping such as {_EXAMPLE}; got {shortened(command)}")
+
+
+def _expiry(time: date) -> int:
+    try:
+        return parse_time(time.isoformat())
+    except ValueError as error:
+        raise InvalidCommandError(f"expire_time: {error}", "expire_time") from error
+
+
+def times(**parameters: TimeLike | None) -> dict[str, str]:
+    """Those that are not None, in nanoseconds, which nodes of every release take. Raises ValueError."""
+    found = {}
+    for name, value in parameters.items():
+        if value is not None:
+            try:
+                found[name] = str(parse_bound(value.isoformat() if isinstance(value, date) else str(value)))
+            except ValueError as error:
+                raise ValueError(f"{name}: {error}") from None
+    return found
 
 
 def check_commands(commands: object) -> None:

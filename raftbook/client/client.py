@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overl
 
 from raftbook.client.arguments import (
     CommandLike,
+    TimeLike,
     as_document,
     check_commands,
     given,
@@ -16,6 +17,7 @@ from raftbook.client.arguments import (
     quoted,
     shortened,
     texts,
+    times,
 )
 from raftbook.client.authentication import Authenticator
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
@@ -439,17 +441,17 @@ class RaftbookClient:
         symbol: str,
         interval: str = "1m",
         *,
-        to_time: int | None = None,
+        to_time: TimeLike | None = None,
         limit: int | None = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Candle]:
-        """Returns the latest candles that begin before `to_time` (ns), oldest first, at most `limit`.
+        """Returns the latest candles that begin before `to_time`, oldest first, at most `limit`.
 
         `interval` is "1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w" or
-        "1M" (a month).
+        "1M" (a month). `to_time` is as in `fills`.
         """
         path = f"/v1/candles/{quoted(symbol=symbol)}"
-        answer = await self._read(path, read, interval=interval, to_time=_text(to_time), limit=_text(limit))
+        answer = await self._read(path, read, interval=interval, limit=_text(limit), **times(to_time=to_time))
         return Table(cast("Candles", document_of(answer))["candles"])
 
     async def fills(
@@ -458,18 +460,19 @@ class RaftbookClient:
         account: str | None = None,
         symbol: str | None = None,
         order_id: int | None = None,
-        from_time: int | None = None,
-        to_time: int | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
         limit: int = 100,
         **read: Unpack[ReadOptions],
     ) -> Table[Fill]:
         """Returns what orders traded, newest first, at most `limit`. For more, use `history`.
 
-        `from_time` and `to_time` (ns) limit the time. With `order_id`, the oldest fill comes first.
+        `from_time` and `to_time` limit the time. Each is a `datetime` with a time zone, a `date` (its start in UTC),
+        ISO 8601 text, or nanoseconds since the epoch. With `order_id`, the oldest fill comes first.
         """
         names = given(account=account, symbol=symbol, order_id=_text(order_id))
-        times = given(from_time=_text(from_time), to_time=_text(to_time))
-        return documents_of(await self._read("/v1/fills", read, **names, **times, limit=str(limit)))
+        period = times(from_time=from_time, to_time=to_time)
+        return documents_of(await self._read("/v1/fills", read, **names, **period, limit=str(limit)))
 
     async def history(
         self,
@@ -477,18 +480,18 @@ class RaftbookClient:
         *,
         account: str | None = None,
         symbol: str | None = None,
-        from_time: int | None = None,
-        to_time: int | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
     ) -> AsyncIterator[Table[Any]]:
         """Yields pages of the whole history, oldest first: fills, ended orders, trades or transfers.
 
-        `from_time` and `to_time` (ns) limit the time. The `complete_from` of a page says if something may be missing.
+        `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if something may be missing.
         """
         names = given(account=account, symbol=symbol, status="closed" if what == "orders" else None)
-        times = given(from_time=_text(from_time), to_time=_text(to_time))
+        period = times(from_time=from_time, to_time=to_time)
         cursor: str | None = None
         while True:
-            parameters = {**names, **times, "sort": "oldest", "limit": str(HISTORY_PER_PAGE), "cursor": cursor}
+            parameters = {**names, **period, "sort": "oldest", "limit": str(HISTORY_PER_PAGE), "cursor": cursor}
             answer = await self._read(f"/v1/{what}", {}, **parameters)
             yield documents_of(answer)
             cursor = answer.headers.get("Raftbook-Next-Cursor")

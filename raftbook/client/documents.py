@@ -6,6 +6,7 @@ fields than its type; the client keeps them.
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
 Consistency: TypeAlias = Literal["local", "linearizable"]
@@ -30,7 +31,7 @@ class Changes(TypedDict):
     quantity: NotRequired[str]
     stop_price: NotRequired[str]
     display_quantity: NotRequired[str]
-    expire_time: NotRequired[int]
+    expire_time: NotRequired[int | str | datetime]
 
 
 class FeedMessage(TypedDict, total=False):

@@ -12,7 +12,16 @@ from raftbook.gateway import answers
 from raftbook.gateway.caller import Caller, caller_of
 from raftbook.gateway.disclosure import without_others
 from raftbook.gateway.endpoint import Answer, Handlers, read_endpoint
-from raftbook.gateway.query import ACCOUNT, SYMBOL, Parameter, Query, choice_parameter, integer_parameter, settle_read
+from raftbook.gateway.query import (
+    ACCOUNT,
+    SYMBOL,
+    Parameter,
+    Query,
+    choice_parameter,
+    integer_parameter,
+    settle_read,
+    time_parameter,
+)
 from raftbook.gateway.slices import Items
 from raftbook.history.extent import Extent
 from raftbook.history.questions import CLOSES, TAKER, Checksum, Find, FindChecksum, FindExtent, Page
@@ -38,9 +47,9 @@ CURSOR: Final = Parameter(
     {"type": "string", "pattern": r"^[0-9]{1,18}-[0-9]{1,18}$", "examples": ["1042-3"]},
     f"The {CURSOR_HEADER} of the page before.",
 )
-FROM_TIME: Final = integer_parameter("from_time", "Leave out what happened before this time (ns).", default=0)
-TO_TIME: Final = integer_parameter(
-    "to_time", "Leave out what happened at this time (ns) or later.", default=MAX_INTEGER
+FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
+TO_TIME: Final = time_parameter(
+    "to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER
 )
 PAGE: Final = (
     FROM_TIME,

@@ -16,7 +16,7 @@ from raftbook.gateway.caller import caller_of
 from raftbook.gateway.disclosure import without_others
 from raftbook.gateway.endpoint import Answer, Handlers, Reading, read_endpoint
 from raftbook.gateway.history import COMPLETE_HEADER, HEADERS, trade_document
-from raftbook.gateway.query import SYMBOL, Query, choice_parameter, integer_parameter, settle_read
+from raftbook.gateway.query import SYMBOL, Query, choice_parameter, integer_parameter, settle_read, time_parameter
 from raftbook.gateway.slices import SMALL_READING, Items
 from raftbook.history.items import trade_id_of
 from raftbook.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
@@ -57,8 +57,8 @@ _CANDLES: Final = integer_parameter(
     maximum=1_500,
     default=500,
 )
-_BEFORE: Final = integer_parameter(
-    "to_time", "Return the latest candles that begin before this time (ns).", default=MAX_INTEGER
+_BEFORE: Final = time_parameter(
+    "to_time", "Return the latest candles that begin before this time.", default=MAX_INTEGER
 )
 
 

@@ -12,6 +12,7 @@ from starlette.requests import Request
 
 from raftbook.errors import ProblemError
 from raftbook.json_format.fields import MAX_VALID_FOR_S, expected_of
+from raftbook.json_format.iso_times import LEAST_TIME, parse_bound
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.fields import alternatives, pattern_of
 from raftbook.vocabulary.types import (
@@ -32,6 +33,12 @@ READ_WAIT_S: Final = 5.0
 
 _NUMBER: Final = re.compile(r"[0-9]{1,19}(\.[0-9]{1,20})?(?:e[+-]?[0-9]{1,3})?", re.ASCII | re.IGNORECASE)
 TRUE: Final = ("", "true", "1")
+_TIMES: Final = [
+    {"type": "integer", "minimum": LEAST_TIME, "maximum": MAX_INTEGER},
+    {"type": "integer", "minimum": 0, "maximum": 0},
+    {"type": "string", "format": "date-time"},
+    {"type": "string", "format": "date"},
+]
 
 
 class Parameter(NamedTuple):
@@ -49,6 +56,8 @@ class Parameter(NamedTuple):
     def read(self, value: object) -> Any:
         """`value`, if it is valid. A number may be text. Raises a 400 problem."""
         schema = self.schema
+        if schema.get("anyOf") is _TIMES:
+            return self._read_time(str(value))
         if "maximum" in schema and isinstance(value, str) and _NUMBER.fullmatch(value):
             value = int(value) if value.isdecimal() else float(value)
         if "enum" in schema:
@@ -65,13 +74,18 @@ class Parameter(NamedTuple):
             malformed(self.name, f"{_shown(value)} is not valid; expected {self.expected()}{hint}", near=near)
         return value
 
+    def _read_time(self, text: str) -> int:
+        try:
+            return parse_bound(text if len(text) <= 64 else f"{text[:64]}…")
+        except ValueError as error:
+            malformed(self.name, f"{error}{'; in a URL, write + as %2B' if ' ' in text else ''}")
+
     def expected(self) -> str:
         schema = self.schema
         if "enum" in schema:
             return alternatives(word for word in schema["enum"] if word)
         if schema.get("type") == "integer":
-            unit = ", in nanoseconds since the epoch" if self.name.endswith("_time") else ""
-            return f"a whole number from {schema['minimum']} to {schema['maximum']}{unit}"
+            return f"a whole number from {schema['minimum']} to {schema['maximum']}"
         if "minimum" in schema:
             return f"a number of seconds from {schema['minimum']} to {schema['maximum']:g}"
         return expected_of(self.name) or f"{self.description[0].lower()}{self.description[1:].removesuffix('.')}"
@@ -82,6 +96,11 @@ def integer_parameter(
 ) -> Parameter:
     schema = {"type": "integer", "minimum": minimum, "maximum": maximum}
     return Parameter(name, schema if default is None else {**schema, "default": default}, description)
+
+
+def time_parameter(name: str, description: str, default: int) -> Parameter:
+    forms = "Nanoseconds since the epoch, an ISO 8601 time with its offset, or a date, which means its start in UTC."
+    return Parameter(name, {"anyOf": _TIMES, "default": default}, f"{description} {forms}")
 
 
 def seconds_parameter(name: str, description: str, default: float) -> Parameter:

@@ -5,8 +5,16 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from raftbook.vocabulary.types import MAX_INTEGER
+
+LEAST_TIME: Final = 10**17
+"""In March 1973. A smaller number is in another unit: microseconds reach it only after the year 5000."""
+
 _NS_PER_S: Final = 1_000_000_000
-_FRACTION: Final = re.compile(r"(?<=:[0-9]{2})[.,]([0-9]+)", re.ASCII)
+_OTHER_UNITS: Final = {"seconds": _NS_PER_S, "milliseconds": 1_000_000, "microseconds": 1_000}
+_WHOLE: Final = re.compile(r"[0-9]{1,19}", re.ASCII)
+_DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}", re.ASCII)
+_FRACTION: Final = re.compile(r"([T ][0-9]{2}:?[0-9]{2}:?[0-9]{2})[.,]([0-9]+)", re.ASCII | re.IGNORECASE)
 _EXAMPLE: Final = "write a time such as 2026-11-30T16:00:00Z, or nanoseconds since the epoch"
 
 
@@ -22,20 +30,49 @@ def iso_time(timestamp: int) -> str:
 def parse_time(text: str) -> int:
     """Nanoseconds since the epoch, from an ISO 8601 time with its offset, or from the number itself.
 
-    Raises ValueError, whose text is for the user.
+    A date alone is refused: for an order that expires, it may mean the start or the end of the day. Raises ValueError,
+    whose text is for the user.
     """
     from datetime import UTC, datetime, timedelta  # noqa: PLC0415 (as above)
 
-    if re.fullmatch(r"[0-9]{1,19}", text, re.ASCII):
+    if _WHOLE.fullmatch(text):
         return int(text)
+    if _DATE.fullmatch(text):
+        raise ValueError(f"'{text}' has no time of day and no time zone; {_EXAMPLE}")
     fraction = _FRACTION.search(text)
-    digits = fraction[1] if fraction else ""
+    digits = fraction[2] if fraction else ""
     if len(digits) > 9:
         raise ValueError(f"'{text}' is more precise than a nanosecond")
     try:
-        time = datetime.fromisoformat(_FRACTION.sub("", text, count=1))
+        time = datetime.fromisoformat(_FRACTION.sub(r"\1", text, count=1))
     except ValueError as error:
         raise ValueError(f"'{text}' is not a time; {_EXAMPLE}") from error
     if time.tzinfo is None:
         raise ValueError(f"'{text}' has no time zone; {_EXAMPLE}")
+    if time.microsecond:  # Python would take the fraction of an hour or a minute for that of a second.
+        raise ValueError(f"'{text}' is not a time; {_EXAMPLE}")
     return (time - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta(seconds=1) * _NS_PER_S + int(digits.ljust(9, "0"))
+
+
+def parse_bound(text: str) -> int:
+    """The start or the end of a period of the history, in nanoseconds since the epoch.
+
+    As `parse_time`, but a date alone is its start in UTC, and a number must be plausible as nanoseconds. A year
+    before 1970 or after 2262 counts as the earliest or the latest time, since nothing has happened there.
+    """
+    if _WHOLE.fullmatch(text):
+        if mistake := mistaken_unit(int(text)):
+            raise ValueError(mistake)
+        if int(text) > MAX_INTEGER:
+            raise ValueError(f"'{text}' is not a time; {_EXAMPLE}")
+    return max(0, min(parse_time(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text), MAX_INTEGER))
+
+
+def mistaken_unit(number: int) -> str:
+    """Says why a number cannot be a time in nanoseconds, and what to write. Empty if it can be one, and for 0."""
+    if number == 0 or number >= LEAST_TIME:
+        return ""
+    for unit, nanoseconds in _OTHER_UNITS.items():
+        if LEAST_TIME <= number * nanoseconds <= MAX_INTEGER:
+            return f"{number} looks like {unit}; write nanoseconds: {number * nanoseconds}"
+    return f"{number} is too small for nanoseconds since the epoch; write a time such as 2026-11-30T16:00:00Z"

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from raftbook.json_format.iso_times import parse_time
 from raftbook.json_format.typed_numbers import CURRENCY_SIGNS, read_number, shown_mark
 
 _OTHER_NAMES: Final[Mapping[str, str]] = {
@@ -104,7 +105,8 @@ def respelled(fields: Mapping[str, msgspec.Raw]) -> dict[str, msgspec.Raw]:
     own: dict[str, msgspec.Raw] = {}
     for name, raw in fields.items():
         field = name if name in _OTHER_NAMES else (field_named(name) or name)
-        own[name if field in own or (field != name and field in fields) else field] = _own_value(field, raw)
+        value = _own_time(raw) if field == "expire_time" else _own_value(field, raw)
+        own[name if field in own or (field != name and field in fields) else field] = value
     if own.get("order_type") == _raw(_ONLY_RESTS):
         own |= {"order_type": _raw("limit"), "post_only": msgspec.Raw(b"true")}
     if "side" in own and "op" not in own:
@@ -132,6 +134,15 @@ def _own_value(field: str, raw: msgspec.Raw) -> msgspec.Raw:
         return raw  # JSON has the decimal point in every country.
     own = _ONLY_RESTS if _plain(value) == _plain(_ONLY_RESTS) else value_of(field, value)
     return raw if own == value else _raw(own)
+
+
+def _own_time(raw: msgspec.Raw) -> msgspec.Raw:
+    """An ISO 8601 time becomes nanoseconds. Everything else stays as it is, and is checked as an integer."""
+    try:
+        text = msgspec.json.decode(raw, type=str)
+        return raw if text.isdecimal() else msgspec.Raw(b"%d" % parse_time(text))
+    except (msgspec.DecodeError, ValueError):
+        return raw
 
 
 def _raw(value: str) -> msgspec.Raw:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import date
 
 import pytest
 
@@ -40,6 +41,8 @@ async def test_candles(traded):
     (candle,) = await traded.candles("ACME", "1h")
     assert (candle["trade_count"], candle["volume"]) == (5, "5")
     assert await traded.candles("ACME", "1h", to_time=candle["start"]) == []
+    assert await traded.candles("ACME", "1h", to_time=date.max) == [candle]
+    assert await traded.fills(from_time=date.max) == [] != await traded.fills(to_time=date.max)
 
 
 async def test_answers_are_plain_values_and_show_as_tables(traded):

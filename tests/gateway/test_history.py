@@ -77,15 +77,36 @@ async def test_ended_orders_say_when_and_why(http):
     assert [one["order_id"] for one in (await http.get("/v1/orders", params={"status": "filled"})).json()] == [1, 2]
 
 
-async def test_a_wrong_page_or_time_says_what_is_expected(http):
-    for params, expected in (
-        ({"cursor": "2"}, "the Raftbook-Next-Cursor of the page before"),
-        ({"from_time": "2026-11-30"}, f"a whole number from 0 to {2**63 - 1}, in nanoseconds since the epoch"),
+async def test_a_wrong_page_says_what_is_expected(http):
+    problem = (await http.get("/v1/fills", params={"cursor": "2"})).json()
+    assert problem["detail"] == "cursor: '2' is not valid; expected the Raftbook-Next-Cursor of the page before"
+
+
+async def test_a_time_may_be_a_date_or_iso_8601(fragile_http):
+    await trade(fragile_http, 1)  # At 2023-11-14T22:13:20Z.
+    for params, count in (
+        ({"from_time": "2023-11-14", "to_time": "2023-11-15"}, 1),
+        ({"from_time": "0", "to_time": "9999-12-31"}, 1),
+        ({"to_time": "2023-11-14"}, 0),
+        ({"from_time": "2023-11-14T23:13:00+01:00"}, 1),
+        ({"from_time": "2023-11-14T22:14:00Z"}, 0),
     ):
-        (text,) = params.values()
-        (name,) = params
-        problem = (await http.get("/v1/fills", params=params)).json()
-        assert problem["detail"] == f"{name}: '{text}' is not valid; expected {expected}"
+        assert len(await pages(fragile_http, "/v1/trades", **params)) == count, params
+
+
+async def test_a_time_in_another_unit_is_refused_everywhere(fragile_http):
+    for path in ("/v1/fills", "/v1/trades", "/v1/transfers", "/v1/orders", "/v1/candles/ACME"):
+        problem = (await fragile_http.get(path, params={"to_time": 1796054400000})).json()
+        assert problem["detail"] == "to_time: 1796054400000 looks like milliseconds; write nanoseconds: 1796054400000000000"
+    problem = (await fragile_http.get("/v1/fills?from_time=2026-11-30T16:00:00+01:00")).json()
+    assert problem["detail"].endswith("in a URL, write + as %2B")
+
+
+async def test_an_expiry_may_be_iso_8601_but_not_a_date_alone(fragile_http):
+    report = (await fragile_http.post("/v1/orders", json=order("a1", expire_time="2026-11-30T16:00:00Z"))).json()
+    assert report["order"]["expire_time"] == 1796054400 * 10**9
+    problem = (await fragile_http.post("/v1/orders", json=order("a2", expire_time="2026-11-30"))).json()
+    assert (problem["code"], problem["field"]) == ("malformed", "expire_time")
 
 
 async def test_open_orders_have_no_end_to_sort_by(http):
