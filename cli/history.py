@@ -23,10 +23,19 @@ history_app = typer.Typer(help="Export what happened: fills, ended orders, trade
 Since = Annotated[
     int | None,
     options.text(
-        "--from", "TIME", "From this time on, such as 2026-11-30T16:00:00Z or 2026-11-30 (UTC).", parser=options.bound, default=...
+        "--from",
+        "TIME",
+        "From this time on, such as 2026-11-30T16:00:00Z or 2026-11-30 (UTC).",
+        parser=options.bound,
+        default=...,
     ),
 ]
-Until = Annotated[int | None, options.text("--to", "TIME", "Before this time. A date means the start of that day.", parser=options.bound, default=...)]
+Until = Annotated[
+    int | None,
+    options.text(
+        "--to", "TIME", "Before this time. A date means the start of that day.", parser=options.bound, default=...
+    ),
+]
 OfAccount = Annotated[str | None, options.text("--account", "ACCOUNT", "Only this account.", default=...)]
 
 

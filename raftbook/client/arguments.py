@@ -18,7 +18,7 @@ CommandLike: TypeAlias = "Command | Mapping[str, object]"
 """A command as a mapping of its JSON fields, or as a value of `raftbook.vocabulary.commands`."""
 
 TimeLike: TypeAlias = int | str | datetime | date
-"""Nanoseconds since the epoch, a `datetime` with a time zone, a `date` (its start in UTC), or ISO 8601 text of these."""
+"""Nanoseconds since the epoch, a `datetime` with a time zone, a `date` (its start in UTC), or ISO 8601 text."""
 
 _FIELDS: Final = {"op"}.union(*(form.__struct_fields__ for form in FORMS.values()))
 _EXAMPLE: Final = (

@@ -30,7 +30,7 @@ from raftbook.client.stream_connection import Encoding, Streams
 from raftbook.client.submitting import Delivery, Submitting, with_not_after
 from raftbook.client.tables import BookTable, Table
 from raftbook.client.verification import Verification, verify
-from raftbook.errors import ConfigError
+from raftbook.errors import ConfigError, ProblemError
 from raftbook.security.tls import client_context
 from raftbook.vocabulary.commands import AddInstrument
 
@@ -363,7 +363,11 @@ class RaftbookClient:
         Raises ProblemError with the code `unknown_order` if there is no such order.
         """
         if order_id is not None:
-            return cast("Order", document_of(await self._read(f"/v1/orders/{order_id}", read, account=account)))
+            order = cast("Order", document_of(await self._read(f"/v1/orders/{order_id}", read, account=account)))
+            if client_order_id not in (None, order["client_order_id"]):
+                detail = f"order {order_id} has the client order id {order['client_order_id']}, not {client_order_id}"
+                raise ProblemError(404, "unknown_order", detail)
+            return order
         if account is None or client_order_id is None:
             raise ValueError("give order_id, or both account and client_order_id")
         path = path_of_order(account, client_order_id)

@@ -18,7 +18,15 @@ from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.gateway.caller import Caller, caller_of
 from raftbook.gateway.media_types import CBOR, body_media_type
 from raftbook.gateway.query import Query, malformed
-from raftbook.json_format import Admit, Conditions, admitted, command_from_fields, command_from_json, fields_from_json
+from raftbook.json_format import (
+    Admit,
+    Conditions,
+    admitted,
+    command_from_fields,
+    command_from_json,
+    fields_from_json,
+    value_of_field,
+)
 from raftbook.json_format.commands import Source, json_from_fields
 from raftbook.node.config import LimitsConfig
 from raftbook.node.service import NodeService
@@ -34,6 +42,7 @@ _BREAK: Final = b"\xff"
 _INDEFINITE: Final = 31
 _LENGTH_BYTES: Final = {24: 1, 25: 2, 26: 4, 27: 8}
 
+_EMPTY_BODIES: Final = (b"", b"{}", b"null")
 _BODY: Final = "raftbook.body"
 """The key of the body in the scope of a request."""
 _ReadT = TypeVar("_ReadT")
@@ -112,12 +121,17 @@ def _elements_from_json(body: bytes, most: int) -> Iterable[object]:
 
 
 async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
-    """The body as JSON. A DELETE has none."""
-    if request.method == "DELETE":
+    """The body as JSON. A DELETE needs none."""
+    if request.method == "DELETE" and await has_no_fields(request, limits.max_body_bytes):
         return b"{}"
     is_cbor = body_media_type(request) == CBOR
     body = await read_body(request, limits.max_body_bytes)
     return json_from_cbor(fields_from_cbor(body)) if is_cbor else body
+
+
+async def has_no_fields(request: Request, max_body_bytes: int) -> bool:
+    """Whether the body is missing or says nothing. Some libraries send `{}` or `null` with every request."""
+    return b"".join((await read_body(request, max_body_bytes)).split()) in _EMPTY_BODIES
 
 
 def _fields_outside(query: Query) -> dict[str, object]:
@@ -126,10 +140,10 @@ def _fields_outside(query: Query) -> dict[str, object]:
 
 
 def _joined(body: bytes, outside: dict[str, object]) -> dict[str, object]:
-    fields = fields_from_json(body)
-    for name in outside:
-        if name in fields:
-            malformed(name, "the path or the query already has this; leave it out of the body")
+    fields = fields_from_json(body, may_add_op=False)
+    for name, value in outside.items():
+        if name in fields and str(value_of_field(fields[name])) != str(value):
+            malformed(name, "the path or the query has another value for this; leave it out of the body")
     return {**fields, **outside}
 
 

@@ -112,7 +112,7 @@ def _endpoint(method: str, path: str, command: str, tag: str, *query: Parameter)
         problems=(
             problem_codes.SUBMITTING,
             problem_codes.ONE_COMMAND if is_one else {},
-            problem_codes.WITH_BODY if method != "DELETE" else {},
+            problem_codes.WITH_BODY,
         ),
         role=Role.ADMIN if is_one and COMMANDS[command] not in OF_TRADERS else Role.TRADE,
         is_for_joining=not is_one,  # The client uses only /v1/commands.

@@ -7,6 +7,7 @@ refused before the handler runs. A handler that reads much of the state returns 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -14,11 +15,13 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from raftbook.errors import ProblemError
 from raftbook.gateway import problem_codes
+from raftbook.gateway.body import has_no_fields
 from raftbook.gateway.caller import caller_of, key_id_in
 from raftbook.gateway.media_types import CBOR, JSON, accepted_media_type
 from raftbook.gateway.problem_codes import Codes
-from raftbook.gateway.query import PATH_PARAMETERS, READ_PARAMETERS, Parameter, Query, by_name
+from raftbook.gateway.query import PATH_PARAMETERS, READ_PARAMETERS, Parameter, Query, by_name, malformed
 from raftbook.gateway.responses import LOG_INDEX_HEADER
 from raftbook.gateway.slices import Slices
 from raftbook.node.service import NodeService
@@ -51,6 +54,7 @@ Handler = Callable[[Request, Query], Awaitable[Answer | Reading | Response]]
 _HandlerT = TypeVar("_HandlerT", bound=Callable[..., Awaitable[Answer | Reading | Response]])
 
 _DECLARED: Final = "__endpoints__"
+_LONGEST_EMPTY_BODY: Final = 64
 
 
 @dataclass(frozen=True)
@@ -95,6 +99,8 @@ class EndpointRoute(Route):
         async def answer(request: Request) -> Response:
             media_type = accepted_media_type(request, declared.media_types)
             request.scope["route"] = self  # Only later versions of Starlette do this.
+            if declared.method == "GET":
+                await _check_no_body(request)
             result = await handler(request, Query(request, known))
             if isinstance(result, Response):
                 return result
@@ -109,6 +115,15 @@ class EndpointRoute(Route):
         self.path = self.path_format
         known = by_name(*(PATH_PARAMETERS[name] for name in self.param_convertors), *declared.query)
         self.declared = declared
+
+
+async def _check_no_body(request: Request) -> None:
+    """A filter in the body of a read would be ignored, so such a request is refused."""
+    if "content-length" in request.headers or "transfer-encoding" in request.headers:
+        with suppress(ProblemError):  # It is too long to be empty.
+            if await has_no_fields(request, _LONGEST_EMPTY_BODY):
+                return
+        malformed("body", "a GET request takes no body; put its parameters into the query of the URL")
 
 
 async def _response(request: Request, declared: Endpoint, answer: Answer, media_type: str) -> Response:

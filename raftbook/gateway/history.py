@@ -48,9 +48,7 @@ CURSOR: Final = Parameter(
     f"The {CURSOR_HEADER} of the page before.",
 )
 FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
-TO_TIME: Final = time_parameter(
-    "to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER
-)
+TO_TIME: Final = time_parameter("to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER)
 PAGE: Final = (
     FROM_TIME,
     TO_TIME,

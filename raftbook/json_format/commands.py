@@ -83,9 +83,7 @@ def _in_own_words(data: Source, op: str | None) -> bytes | None:
         fields = _fields_decoder.decode(data)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
-    own = respelled(fields)
-    if op is not None and "op" not in fields:
-        own.pop("op", None)
+    own = respelled(fields, may_add_op=op is None)
     return None if own == fields else _encoder.encode(own)
 
 
@@ -157,14 +155,14 @@ def _is_plain(value: object) -> bool:
     return isinstance(value, _PLAIN_TYPES) and not (isinstance(value, float) and not isfinite(value))
 
 
-def fields_from_json(data: Source) -> dict[str, Source]:
+def fields_from_json(data: Source, *, may_add_op: bool = True) -> dict[str, Source]:
     """The fields of one JSON object, each still in its own JSON, so that numbers stay exact.
 
-    Callers that have additional fields take them out, and pass the rest to `command_from_fields`.
-    Raises InvalidCommandError.
+    Callers that have additional fields take them out, and pass the rest to `command_from_fields`. Those that
+    know the kind of command turn off `may_add_op`: a side does not make it a new order. Raises InvalidCommandError.
     """
     try:
-        return respelled(_fields_decoder.decode(_checked(data)))
+        return respelled(_fields_decoder.decode(_checked(data)), may_add_op=may_add_op)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
         raise _explained(error, None, _ALL_FIELD_NAMES) from error
 

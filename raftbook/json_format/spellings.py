@@ -94,7 +94,7 @@ _ONLY_RESTS: Final = "limit_maker"
 """Binance's type of an order that is `post_only`."""
 
 
-def respelled(fields: Mapping[str, msgspec.Raw]) -> dict[str, msgspec.Raw]:
+def respelled(fields: Mapping[str, msgspec.Raw], *, may_add_op: bool = True) -> dict[str, msgspec.Raw]:
     """The fields of a JSON object with raftbook's own names and values. Unknown ones stay as they are.
 
     An object with a side and without `op` is a new order, as at other exchanges. An object with an asset has no other
@@ -109,7 +109,7 @@ def respelled(fields: Mapping[str, msgspec.Raw]) -> dict[str, msgspec.Raw]:
         own[name if field in own or (field != name and field in fields) else field] = value
     if own.get("order_type") == _raw(_ONLY_RESTS):
         own |= {"order_type": _raw("limit"), "post_only": msgspec.Raw(b"true")}
-    if "side" in own and "op" not in own:
+    if may_add_op and "side" in own and "op" not in own:
         own["op"] = _raw("new")
     return own
 

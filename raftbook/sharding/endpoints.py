@@ -120,7 +120,11 @@ class ShardHandlers:
         shard = self._named_shard(query)
         shard = shard or await self._shards.shard_with(OrderName(*query.named_order()))
         answer = await self._read(shard, request, query, symbol=None)
-        return answer._replace(document={**cast("Json", answer.document), "shard": shard})
+        order = cast("Json", answer.document)
+        if query["symbol"] not in (None, order["symbol"]):
+            detail = f"there is no such order in {query['symbol']}; the order with this id is in {order['symbol']}"
+            raise ProblemError(404, "unknown_order", detail, members={"near": []})
+        return answer._replace(document={**order, "shard": shard})
 
     def _named_shard(self, query: Query) -> str | None:
         """The shard that `symbol` or `shard` in the query names, or None."""

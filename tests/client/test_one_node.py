@@ -64,6 +64,8 @@ async def test_a_day_of_one_order(client, service):
     canceled = await client.cancel("alice", order_id=order_id)
     assert canceled["order"]["status"] == "canceled"
     assert (await client.order(order_id=order_id, at_least=client.log_index))["leaves_quantity"] == "0"
+    with pytest.raises(ProblemError, match="has the client order id a1, not a2"):
+        await client.order(order_id=order_id, client_order_id="a2")
 
 
 async def test_a_stop_is_replaced_in_all_that_it_has(client):

@@ -126,7 +126,7 @@ class TestSymbol:
         assert (await http.get("/v1/orders/1")).json()["quantity"] == "5"
 
         assert (await http.patch(f"{path}symbol=ACME", json=changes)).json()["order"]["quantity"] == "4"
-        assert (await http.patch(f"{path}symbol=ACME", json={"symbol": "ACME"})).json()["field"] == "symbol"
+        assert (await http.patch(f"{path}symbol=ACME", json={"symbol": "BETA"})).json()["field"] == "symbol"
         assert (await http.delete(f"{path}symbol=ACME")).json()["order"]["status"] == "canceled"
 
     async def test_among_many_commands_each_is_judged_by_itself(self, http):

@@ -97,7 +97,10 @@ async def test_a_time_may_be_a_date_or_iso_8601(fragile_http):
 async def test_a_time_in_another_unit_is_refused_everywhere(fragile_http):
     for path in ("/v1/fills", "/v1/trades", "/v1/transfers", "/v1/orders", "/v1/candles/ACME"):
         problem = (await fragile_http.get(path, params={"to_time": 1796054400000})).json()
-        assert problem["detail"] == "to_time: 1796054400000 looks like milliseconds; write nanoseconds: 1796054400000000000"
+        assert (
+            problem["detail"]
+            == "to_time: 1796054400000 looks like milliseconds; write nanoseconds: 1796054400000000000"
+        )
     problem = (await fragile_http.get("/v1/fills?from_time=2026-11-30T16:00:00+01:00")).json()
     assert problem["detail"].endswith("in a URL, write + as %2B")
 

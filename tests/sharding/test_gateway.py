@@ -154,6 +154,7 @@ class TestCommands:
         answer = await market.http.delete("/v1/orders/1?account=alice&symbol=AJAX")
         assert (answer.status_code, answer.json()["code"]) == (409, "unknown_order")
         assert "is in ACME, not in AJAX" in answer.json()["detail"]
+        assert (await market.http.get("/v1/orders/1?symbol=AJAX")).json()["code"] == "unknown_order"
 
     @pytest.mark.parametrize("way", ["once", "until it is answered"])
     async def test_a_command_is_valid_for_as_long_as_it_says(self, market, way):
@@ -189,6 +190,11 @@ class TestCommands:
         assert canceled == ["a1", "b1"]
         (left,) = (await market.http.get("/v1/orders")).json()
         assert left["client_order_id"] == "s1"
+
+    async def test_the_body_of_a_delete_narrows_it(self, market):
+        await placed(market, order("a1"), beta("b1"))
+        await market.http.request("DELETE", "/v1/orders?account=alice", json={"symbol": "BETA", "side": "buy"})
+        assert [left["client_order_id"] for left in (await market.http.get("/v1/orders")).json()] == ["a1"]
 
     async def test_cancel_all_of_a_symbol_is_done_in_its_shard_alone(self, market):
         await placed(market, order("a1"), beta("b1"))
