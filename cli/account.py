@@ -9,7 +9,7 @@ import typer
 
 from cli import options
 from cli.access import Access, talk
-from cli.errors import ExitCode, WrongUsageError, tell
+from cli.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.output import print_json, print_result, wants_table
 from cli.render import account_table
 from cli.submission import submits
@@ -200,6 +200,7 @@ def show(
     """Shows whether an account is blocked, and which fees it pays."""
     found = talk(access, lambda client: client.account(account, **read._asdict()))
     print_result(found, output, account_table)
+    tell_warning(found)
 
 
 submits(

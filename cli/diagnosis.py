@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Mapping, Sized
+from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from cli.errors import sentence_of
+from cli.errors import sentence_of, tell_warning
 from cli.options import DEFAULT_ACCOUNT
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
+
+_Rows = TypeVar("_Rows", bound=Sized)
 
 PROBE_TIMEOUT_S: Final = 1.0
 RUNS_ALONE: Final = "is running, but its peers cannot reach it"
@@ -116,6 +119,8 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, object], repor
             return unknown
     if reason == Reason.UNKNOWN_ASSET.value and command.get("asset") is not None:
         return await _unknown(client.balances(asset=str(command["asset"])), Reason.UNKNOWN_ASSET)
+    if reason == Reason.ASSET_EXISTS.value and not report.get("detail"):
+        return await _other_decimals(client, command)
     if reason == Reason.ACCOUNT_BLOCKED.value:
         return f"an administrator can unblock the account with `raftbook account unblock {account}`"
     is_limit_order = command.get("side") and command.get("order_type") in (None, "limit")
@@ -132,6 +137,29 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, object], repor
     if reason == "forbidden" and account == DEFAULT_ACCOUNT:
         return f"without --account, the account is {DEFAULT_ACCOUNT}; name the key's account with --account"
     return None
+
+
+async def _other_decimals(client: RaftbookClient, command: Mapping[str, object]) -> str | None:
+    """Below feature level 4, the refusal does not say that an asset has other decimals than those of the command."""
+    with suppress(RaftbookError):  # The user sees the refusal in any case.
+        for asset in await client.assets():
+            if asset["asset"] == command["asset"] and asset["decimals"] != command["decimals"]:
+                return f"it has {asset['decimals']} decimals; to correct them, first run `raftbook cluster upgrade`"
+    return None
+
+
+async def of_account(client: RaftbookClient, account: str | None, read: Awaitable[_Rows]) -> _Rows:
+    """The rows of `read`. If there are none since the account is not known, says so on standard error."""
+    rows = await read
+    if not rows:
+        await warn_of_account(client, account)
+    return rows
+
+
+async def warn_of_account(client: RaftbookClient, account: str | None) -> None:
+    if account is not None:
+        with suppress(RaftbookError):  # A gateway to shards cannot tell. The empty answer is still true.
+            tell_warning(await client.account(account))
 
 
 async def unknown_symbol(client: RaftbookClient, symbol: str) -> str | None:

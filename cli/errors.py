@@ -76,3 +76,9 @@ def tell(sentence: str) -> None:
     # Escape control characters. They may come from a file that the message quotes.
     shown = "".join(one if one.isprintable() or one == "\n" else repr(one)[1:-1] for one in redacted(sentence))
     print(f"raftbook: {shown}", file=sys.stderr, flush=True)
+
+
+def tell_warning(document: Mapping[str, object]) -> None:
+    """Writes the `warning` of a node's answer to standard error, if it has one."""
+    for line in str(document.get("warning", "")).splitlines():
+        tell(f"warning: {line}")

@@ -10,6 +10,7 @@ import typer
 
 from cli import options
 from cli.access import Access, talk
+from cli.diagnosis import of_account, warn_of_account
 from cli.errors import WrongUsageError, tell
 from cli.output import print_result
 from cli.render import FILLS
@@ -59,17 +60,22 @@ def fills(
     """
     found = talk(
         access,
-        lambda client: client.fills(
-            account=account,
-            symbol=symbol,
-            order_id=order_id,
-            from_time=from_time,
-            to_time=to_time,
-            limit=limit,
-            **read._asdict(),
+        lambda client: of_account(
+            client,
+            account,
+            client.fills(
+                account=account,
+                symbol=symbol,
+                order_id=order_id,
+                from_time=from_time,
+                to_time=to_time,
+                limit=limit,
+                **read._asdict(),
+            ),
         ),
     )
     _tell_gap(found.complete_from)
+    _tell_empty_period(from_time, to_time)
     print_result(found, output, partial(FittingTable, "fills", FILLS), partial(print_rows, FILL_COLUMNS))
 
 
@@ -114,13 +120,21 @@ def export(
                 for row in page:
                     write(row)
                     advance()
+            if not rows:
+                await warn_of_account(client, account)
             return rows, complete_from
 
         rows, complete_from = talk(access, write_all)
     _tell_gap(complete_from)
+    _tell_empty_period(from_time, to_time)
     if file != STANDARD_OUTPUT:
         found = {"file": str(file), "rows": rows, "complete_from": complete_from}
         print_result(found, output, lambda _: f"{rows:,} {what} are in {file}")
+
+
+def _tell_empty_period(from_time: int | None, to_time: int | None) -> None:
+    if from_time is not None and to_time is not None and from_time >= to_time:
+        tell("warning: the period is empty, since --to is not later than --from; for one day, give the next as --to")
 
 
 def _tell_gap(complete_from: int | None) -> None:

@@ -9,6 +9,7 @@ import typer
 
 from cli import options
 from cli.access import Access, talk
+from cli.diagnosis import of_account
 from cli.output import print_result
 from cli.render import ASSETS, BALANCES
 from cli.spreadsheet import BALANCE_COLUMNS, print_rows
@@ -38,7 +39,10 @@ def balances(
     output: options.OutputOrCsv = None,
 ) -> None:
     """Lists what accounts have: their balance of each asset, and how much of it is free."""
-    found = talk(access, lambda client: client.balances(account=account, asset=asset, **read._asdict()))
+    found = talk(
+        access,
+        lambda client: of_account(client, account, client.balances(account=account, asset=asset, **read._asdict())),
+    )
     table = partial(FittingTable, "balances", BALANCES)
     print_result(found, output, table, partial(print_rows, BALANCE_COLUMNS))
 
@@ -72,6 +76,6 @@ submits(
 @asset_app.command("list")
 @options.grouped
 def list_(*, read: options.Read, access: Access, output: options.Output = None) -> None:
-    """Lists the assets with their decimals."""
+    """Lists the assets with their decimals, and how much of each all accounts together can have."""
     found = talk(access, lambda client: client.assets(**read._asdict()))
     print_result(found, output, partial(FittingTable, "assets", ASSETS))

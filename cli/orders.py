@@ -9,6 +9,7 @@ import typer
 
 from cli import options
 from cli.access import Access, talk
+from cli.diagnosis import of_account
 from cli.errors import WrongUsageError, option_of
 from cli.output import OutputFormat, print_result
 from cli.render import ORDERS
@@ -167,7 +168,10 @@ def orders(
 ) -> None:
     """Lists open orders, or orders with another --status."""
     found = talk(
-        access, lambda client: client.orders(account=account, symbol=symbol, side=side, status=status, **read._asdict())
+        access,
+        lambda client: of_account(
+            client, account, client.orders(account=account, symbol=symbol, side=side, status=status, **read._asdict())
+        ),
     )
     title = f"orders: {len(found):,}" if status == "all" else f"{status} orders: {len(found):,}"
     print_result(found, output, partial(FittingTable, title, ORDERS), print_orders)

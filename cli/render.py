@@ -65,7 +65,8 @@ def report_line(report: Json) -> str:
     if report.get("status") == "pending":
         return f"pending  {report['origin']} / {report['origin_sequence']}"
     events = report.get("events") or [{**report, "event": "command_rejected"}]  # One without a place in the log.
-    return f"{report.get('status', '')}  " + "; ".join(event_line(event) for event in events)
+    warning = f"; warning: {report['warning']}".replace("\n", "; ") if "warning" in report else ""
+    return f"{report.get('status', '')}  " + "; ".join(event_line(event) for event in events) + warning
 
 
 _WORDS: Final = {
@@ -107,6 +108,9 @@ def event_line(event: Json) -> str:
         )
     if event.get("imbalance_quantity") is not None:
         return f"{place}{kind} {event['symbol']} {auction_words(event)}"
+    if event.get("event") == "asset_added":
+        total = f"all accounts together can have {_largest_total(event)}"
+        return f"{place}{kind} {event['asset']} with {event['decimals']} decimals; {total}"
     told = {name: event.get(name) for name in _WORDS}
     if not kind.startswith(_OF_ACCOUNTS):
         told["account"] = None
@@ -263,7 +267,19 @@ FEES: Final = (
     Column("maker fee %", "maker_fee", right=True),
     Column("taker fee %", "taker_fee", right=True),
 )
-ASSETS: Final = (Column("asset", "asset"), Column("decimals", "decimals", right=True))
+
+
+def _largest_total(asset: Json) -> str:
+    from raftbook.json_format.asset_units import largest_total
+
+    return largest_total(asset["decimals"])
+
+
+ASSETS: Final = (
+    Column("asset", "asset"),
+    Column("decimals", "decimals", right=True),
+    Column("largest total", _largest_total, right=True),
+)
 
 
 def account_table(account: Json) -> FittingTable:

@@ -11,7 +11,7 @@ import typer
 from cli import options
 from cli.access import Access, talk
 from cli.diagnosis import remedy_of, why_no_quorum
-from cli.errors import ExitCode, option_of, tell
+from cli.errors import ExitCode, option_of, tell, tell_warning
 from cli.output import OutputFormat, print_result
 from cli.render import report_view
 from cli.spreadsheet import print_report
@@ -65,6 +65,7 @@ def submit_and_report(
     document = conditions.document(command)
     report, remedy = talk(access, lambda client: _report_and_remedy(client, document, wait_s))
     print_result(report, output, report_view, print_report)
+    tell_warning(report)
     if report["status"] == "rejected":
         if remedy is not None:
             tell(remedy)

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftbook.engine import (
+    AccountStatus,
     AddAsset,
     AddInstrument,
     CancelAfter,
@@ -30,6 +31,7 @@ from raftbook.engine import (
     RaiseLevel,
     ReplaceOrder,
     SelfTradePrevention,
+    SetAccountStatus,
     SetCredit,
     SetStatus,
     Side,
@@ -301,6 +303,12 @@ def trades_beside_waiting_stops(size: int = 100_000) -> Flat:
 def account_cancels_everything(size: int = 100_000) -> Growing:
     """One `cancel_all` of an account with as many orders, each at its own price"""
     return Attack(ladder(size), [[CancelAll("maker")]], {"order_canceled": size})
+
+
+def account_is_blocked(size: int = 100_000) -> Growing:
+    """An account with as many orders is blocked, each at its own price"""
+    blow = [[SetAccountStatus("maker", AccountStatus.BLOCKED)]]
+    return Attack([RaiseLevel(3), *ladder(size)], blow, {"order_canceled": size})
 
 
 def account_cancels_nothing_again(size: int = 100_000) -> Flat:

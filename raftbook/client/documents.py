@@ -238,6 +238,7 @@ class Report(TypedDict):
     If `status` is `rejected`, `reason` says why. If it is `pending`, the command has not been executed yet: `next` is
     the path that returns the final report. `origin` and `origin_sequence` are null if the command was not valid and so
     was not submitted. With `duplicate`, the same command had already been executed; `order` is its order as it is now.
+    A `warning` says why the command may not be what was meant, for example since nobody has used its account.
     """
 
     status: Literal["accepted", "rejected", "pending"]
@@ -252,6 +253,7 @@ class Report(TypedDict):
     field: NotRequired[str | None]
     duplicate: NotRequired[bool]
     next: NotRequired[str]
+    warning: NotRequired[str]
 
 
 class Indication(TypedDict):
@@ -336,13 +338,14 @@ class Account(TypedDict):
     """What an account may do, and what it pays.
 
     At `cancel_at`, its orders are canceled, unless `cancel_after` is repeated before. `fees` has the instruments
-    whose orders are backed by money.
+    whose orders are backed by money. There is a `warning` if the exchange knows no order, money or key of it.
     """
 
     account: str
     status: str
     cancel_at: NotRequired[int]
     fees: list[AccountFees]
+    warning: NotRequired[str]
 
 
 class AccountFees(TypedDict):

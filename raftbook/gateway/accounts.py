@@ -14,6 +14,7 @@ from raftbook.feed.accounts import accounts_with_money
 from raftbook.gateway.caller import caller_of
 from raftbook.gateway.endpoint import Answer, Handlers, Reading, read_endpoint
 from raftbook.gateway.query import ACCOUNT, ASSET, Query, settle_read
+from raftbook.gateway.report_warnings import KnownAccounts
 from raftbook.gateway.slices import SMALL_READING, Items, Slices
 from raftbook.json_format import answers as documents
 from raftbook.json_format import decimal_text, record_to_json
@@ -57,8 +58,8 @@ class AccountHandlers(Handlers):
     @read_endpoint("/v1/accounts/{account}", documents.Account, tag=_TAG)
     async def get_account(self, request: Request, query: Query) -> Answer:
         """Returns what an account may do, and which fees it pays. An account needs no registration to exist."""
-        account = query["account"]
-        caller_of(request.scope).check_account(account)
+        account, caller = query["account"], caller_of(request.scope)
+        caller.check_account(account)
         log_index = await settle_read(self._service, query)
         exchange = self._service.state.exchange
         fees = [
@@ -70,7 +71,9 @@ class AccountHandlers(Handlers):
             for symbol, book in exchange.books.items()
             if (settlement := book.listing.settlement) is not None and (fees := settlement.fees_of(account))
         ]
-        return Answer({**record_to_json(exchange.account_record(account)), "fees": fees}, log_index)
+        document = {**record_to_json(exchange.account_record(account)), "fees": fees}
+        warning = KnownAccounts(exchange, caller).warning(account)
+        return Answer(document if warning is None else {**document, "warning": warning}, log_index)
 
 
 async def balances_of_all(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
@@ -25,6 +25,7 @@ from raftbook.gateway.query import (
     Parameter,
     Query,
 )
+from raftbook.gateway.report_warnings import ReportWarnings
 from raftbook.gateway.slices import Items
 from raftbook.gateway.submissions import allowed_and_refused, answer_to_unaccepted, status_of, submit
 from raftbook.json_format import Json
@@ -162,11 +163,13 @@ async def _submit(service: NodeService, op: str, request: Request, query: Query)
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
     command = await read_command(request, query, op, service)
     caller.check_command(command)
-    (report,) = await submit(service, caller, [command], wait_s)
+    warnings = ReportWarnings(service, caller, [command])
+    (report,) = await submit(service, caller, [command], wait_s, warnings.look_at_receivers)
     log_index, writer = service.state.index, ReportWriter(service, caller)
+    warning = warnings.of([report]).get(0)
     if report.execution is not None and report.execution.accepted:
-        return Answer(writer.document(report), log_index)
-    return answer_to_unaccepted(writer.json(report), log_index, wait_s)
+        return Answer(writer.document(report) if warning is None else _warned(writer, report, warning), log_index)
+    return answer_to_unaccepted(_warned(writer, report, warning), log_index, wait_s)
 
 
 async def _submit_many(service: NodeService, request: Request, query: Query) -> Answer:
@@ -174,8 +177,18 @@ async def _submit_many(service: NodeService, request: Request, query: Query) -> 
     elements = await read_array(request, service.config.limits, command_reader(service, caller))
     caller.count_commands(len(elements))
     allowed, refusals = allowed_and_refused(service, caller, elements)
-    reports = await submit(service, caller, allowed, wait_s) if allowed else ()
-    told: list[publisher.Report | Json] = [*reports]
+    warnings = ReportWarnings(service, caller, allowed)
+    reports = await submit(service, caller, allowed, wait_s, warnings.look_at_receivers) if allowed else ()
+    writer = ReportWriter(service, caller)
+    told: list[publisher.Report | Json | Callable[[], Json]] = [*reports]
+    for place, warning in warnings.of(reports).items():
+        told[place] = partial(_warned, writer, reports[place], warning)  # Written when its slice has its turn.
     for place, refusal in refusals.items():  # In rising order, so that each gets its own place.
         told.insert(place, refusal)
-    return Answer(Items(told, ReportWriter(service, caller).document), service.state.index, status_of(reports))
+    documents = Items(told, lambda one: one() if callable(one) else writer.document(one))
+    return Answer(documents, service.state.index, status_of(reports))
+
+
+def _warned(writer: ReportWriter, report: publisher.Report, warning: str | None) -> Json:
+    json = writer.json(report)
+    return json if warning is None else {**json, "warning": warning}

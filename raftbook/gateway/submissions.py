@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from starlette.responses import Response
@@ -33,10 +33,17 @@ DEFINITE_S: Final = 1.0
 """The least time to wait for the report of a `cancel_all` whose orders are already canceled."""
 
 
-async def submit(service: NodeService, caller: Caller, commands: Sequence[Command], wait_s: float) -> Sequence[Report]:
+async def submit(
+    service: NodeService,
+    caller: Caller,
+    commands: Sequence[Command],
+    wait_s: float,
+    when_joined: Callable[[], None] = lambda: None,
+) -> Sequence[Report]:
     """Submits `commands` to the node. Raises a 503 problem if the node is shutting down or has not joined yet.
 
-    If a `cancel_all` cancels very many orders, this takes some time, whatever `wait_s` is.
+    If a `cancel_all` cancels very many orders, this takes some time, whatever `wait_s` is. `when_joined` is called
+    before the first command is entered, when the node has the state of the cluster.
     """
     check_not_draining(service)
     clock = asyncio.get_running_loop().time
@@ -45,6 +52,7 @@ async def submit(service: NodeService, caller: Caller, commands: Sequence[Comman
         await service.wait_joined(timeout_s=wait_s)
         # The key may have been revoked meanwhile.
         caller.check_current()
+    when_joined()
     canceled = await _cancel_before(service, commands, wait_s)
     if canceled:
         caller.check_current()

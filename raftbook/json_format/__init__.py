@@ -8,6 +8,7 @@
     admission    conditions that a node checks before a command enters the log
     numbers      exact decimal numbers
     iso_times    times as text
+    asset_units  what the decimals of an asset mean for totals and fees
     report_text  events, orders and reports: their bytes -> JSON
     pieces       numbers and texts as JSON, and JSON that is remembered
     shapes       how each of their fields looks in JSON

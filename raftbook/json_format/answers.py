@@ -137,11 +137,11 @@ else:
     ApiKey = _struct("ApiKey", _fields(KeyRecord), "An API key without its secret, which nodes do not have.")
     Account = _struct(
         "Account",
-        {**_fields(AccountRecord), "fees": (list[AccountFees], False)},
+        {**_fields(AccountRecord), "fees": (list[AccountFees], False), "warning": (str, True)},
         """What an account may do, and what it pays.
 
         At `cancel_at`, its orders are canceled, unless `cancel_after` is repeated before. `fees` has the instruments
-        whose orders are backed by money.
+        whose orders are backed by money. There is a `warning` if the exchange knows no order, money or key of it.
         """,
     )
     Asset = _struct("Asset", _fields(AssetRecord), "What accounts can have. Its amounts have so many decimals.")
@@ -237,6 +237,7 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     If `status` is `rejected`, `reason` says why. If it is `pending`, the command has not been executed yet: `next` is
     the path that returns the final report. `origin` and `origin_sequence` are null if the command was not valid and so
     was not submitted. With `duplicate`, the same command had already been executed; `order` is its order as it is now.
+    A `warning` says why the command may not be what was meant, for example since nobody has used its account.
     """
 
     status: Literal["accepted", "rejected", "pending"]
@@ -251,6 +252,7 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     field: str | UnsetType | None = UNSET
     duplicate: Literal[True] | UnsetType = UNSET
     next: str | UnsetType = UNSET
+    warning: str | UnsetType = UNSET
 
 
 class Fill(Struct, kw_only=True, forbid_unknown_fields=True):

@@ -10,10 +10,11 @@ from typing import Final
 from structlog import get_logger
 
 from raftbook.errors import RaftbookError
+from raftbook.json_format.asset_units import largest_total, warning_of_asset
 from raftbook.member.member import CONFIGURATION_ORIGIN
 from raftbook.node.publisher import Report
 from raftbook.replication.raft_node import RaftNode
-from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.commands import AddAsset, Command
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NO_ORIGIN
@@ -115,6 +116,15 @@ def log_refused_configuration(result: EntryResult) -> None:
             fix="install this release on all nodes, and run `raftbook cluster upgrade`; then add what is missing with "
             "`raftbook asset add`, `raftbook instrument add` and `raftbook deposit`",
         )
+
+
+def log_assets(assets: Sequence[AddAsset]) -> None:
+    """Says how much of each asset of the configuration there can be."""
+    if assets:
+        _log.info("largest totals of the assets", totals={one.asset: largest_total(one.decimals) for one in assets})
+    for asset, decimals, _ in assets:
+        if (warning := warning_of_asset(asset, decimals)) is not None:
+            _log.warning("an asset of the configuration has many decimals", asset=asset, detail=warning)
 
 
 _is_wanted = logging.getLogger(__name__).isEnabledFor

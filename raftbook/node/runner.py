@@ -22,6 +22,7 @@ from raftbook.listening import ListenAddress
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node.config import Config
 from raftbook.node.config_checks import check_founding_admin
+from raftbook.node.event_log import log_assets
 from raftbook.node.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.node.http_server import DRAIN_S, LISTEN_BACKLOG, HttpServer
 from raftbook.node.joining import authority_of
@@ -240,6 +241,7 @@ async def _serve(
         applied_index=service.state.index,
         origin=folder.origin,
     )
+    log_assets(config.assets)
     stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")
     await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
     _log.info("node drains")

@@ -293,4 +293,6 @@ def _of_all_shards(reports: Sequence[dict[str, Any]]) -> Json:
         value = next((report[name] for report in reports if report.get(name) is not None), None)
         if value is not None:
             joined[name] = value
+    if all("warning" in report for report in reports):  # An account may be known in only one shard.
+        joined["warning"] = reports[0]["warning"]
     return {**joined, "shards": list(reports)}

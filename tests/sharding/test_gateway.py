@@ -191,6 +191,13 @@ class TestCommands:
         (left,) = (await market.http.get("/v1/orders")).json()
         assert left["client_order_id"] == "s1"
 
+    async def test_an_account_is_unknown_only_if_no_shard_knows_it(self, market):
+        await placed(market, order("a1"))
+        assert "warning" not in (await market.http.delete("/v1/orders?account=alice")).json()
+        assert (
+            "has not seen the account alcie" in (await market.http.delete("/v1/orders?account=alcie")).json()["warning"]
+        )
+
     async def test_the_body_of_a_delete_narrows_it(self, market):
         await placed(market, order("a1"), beta("b1"))
         await market.http.request("DELETE", "/v1/orders?account=alice", json={"symbol": "BETA", "side": "buy"})

@@ -1,0 +1,61 @@
+"""Commands say on standard error if they may not be what was meant."""
+
+from __future__ import annotations
+
+import pytest
+from structlog.testing import capture_logs
+from typer.testing import CliRunner
+
+from cli.main import app
+from raftbook.node.event_log import log_assets
+from raftbook.vocabulary.commands import AddAsset
+from tests.cli.served_node import served_node
+from tests.support.sample_orders import sell
+
+
+@pytest.fixture
+def run():
+    with served_node({"op": "raise_level", "level": 4}, {"op": "new", **sell()}) as url:
+
+        def run(line):
+            result = CliRunner().invoke(app, [*line.split(), "--url", url, "-o", "table"])
+            assert result.exit_code == 0, result.stderr
+            return result
+
+        yield run
+
+
+def test_commands_about_an_unknown_account_name_the_nearest(run):
+    reads = ("account show", "orders --account", "balances --account", "fills --account", "history export --account")
+    for command in ("account block", "cancel-all --account", *reads):
+        warning = "raftbook: warning: the exchange has not seen the account bbo; did you mean bob?\n"
+        assert run(f"{command} bbo").stderr == warning, command
+    assert run("account block bob").stderr == run("fills --account bob").stderr == ""
+
+
+def test_an_asset_with_too_many_decimals_can_be_corrected(run):
+    assert "can have only 9.22 ETH" in run("asset add ETH --decimals 18").stderr
+    corrected = run("asset add ETH --decimals 8")
+    assert "all accounts together can have 92,233,720,368" in corrected.stdout
+    assert corrected.stderr == ""
+    assert "92,233,720,368" in run("asset list").stdout
+    run("deposit 10 ETH --account bob")
+
+
+@pytest.mark.parametrize(("decimals", "needs_upgrade"), [("8", True), ("18", False)])
+def test_a_correction_at_an_older_level_names_the_upgrade(decimals, needs_upgrade):
+    with served_node({"op": "raise_level", "level": 3}, {"op": "add_asset", "asset": "ETH", "decimals": 18}) as url:
+        result = CliRunner().invoke(app, ["asset", "add", "ETH", "--decimals", decimals, "--url", url])
+    assert (result.exit_code, "raftbook cluster upgrade" in result.stderr) == (1, needs_upgrade)
+
+
+def test_a_period_from_a_day_to_the_same_day_is_empty(run):
+    assert "for one day, give the next as --to" in run("fills --from 2026-11-30 --to 2026-11-30").stderr
+
+
+def test_a_starting_node_says_the_largest_totals():
+    with capture_logs() as lines:
+        log_assets((AddAsset("BTC", 8), AddAsset("ETH", 18)))
+    totals, warning = lines
+    assert totals["totals"] == {"BTC": "92,233,720,368", "ETH": "9.22"}
+    assert (warning["log_level"], warning["asset"]) == ("warning", "ETH")
