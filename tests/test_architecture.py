@@ -250,6 +250,8 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
             allowed = False
         elif top == "pysyncobj":
             allowed = name in PYSYNCOBJ_IMPORTERS
+        elif (name, top) == ("raftbook.engine.exchange", "warnings"):
+            allowed = True  # For users of the library. `Exchange.execute`, which nodes call, never warns.
         elif top in sys.stdlib_module_names:
             allowed = unit not in PURE or top in PURE_STANDARD_LIBRARY
         else:

@@ -236,7 +236,7 @@ async def test_more_commands_than_a_request_may_hold_are_refused_whole(http, ser
         ("stop_price", "abc"),
         ("display_quantity", 0),
         ("display_quantity", [1]),
-        ("expire_time", "2026-11-30T16:00:00Z"),
+        ("expire_time", "2026-11-30T16:00:00"),
         ("expire_time", -1),
         ("expire_time", 2**63),
         ("self_trade_prevention", "all"),
