@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import raftbook.client
 from raftbook.client import documents
+from raftbook.client.arguments import TimeLike
 from raftbook.json_format.fields import expected_of
 from raftbook.json_format.forms import FORMS
 from raftbook.vocabulary.commands import COMMANDS
@@ -49,8 +50,8 @@ _ALIASES: Final = {
     name: str(value).replace("typing.", "").replace("'", '"')
     for name, value in (*vars(documents).items(), ("Encoding", typing.Literal["json", "cbor"]))
     if typing.get_origin(value) is typing.Literal
-}
-"""Names for a choice of words, such as SideName, which the reference replaces with the words."""
+} | {"TimeLike": str(TimeLike).replace("datetime.", "")}
+"""Names for a choice of words or types, such as SideName, which the reference replaces with the choice."""
 
 
 def render() -> str:
