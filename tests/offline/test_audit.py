@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftbook.engine import Entry, Exchange, Run
 from raftbook.offline import Audit, Replay, StoredNode, audit_to_json, movement_to_json
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, SetCredit, Transfer, Withdraw
 from raftbook.vocabulary.types import Number, Side
@@ -94,3 +95,13 @@ def test_it_finds_what_is_not_as_the_events_say(audited, fault, problem):
     exec(fault, {"audit": audit, "balance": balance})
     audit.finish()
     assert audit.problems[0].startswith(problem)
+
+
+def test_sums_in_the_units_from_before_a_correction_are_left_out():
+    exchange, one = Exchange(closed_orders_kept=1, feature_level=4), Number(1, 0)
+    audit = Audit(exchange)
+    used = (AddAsset("OLD", 0), AddAsset("USD", 0), Deposit("a", "OLD", one, "in"), Withdraw("a", "OLD", one, "out"))
+    forgetting = tuple(Deposit("b", "USD", one, f"r{number}") for number in range(50))
+    audit.follow(exchange.apply(1, Entry(0, (Run("first", 1, used),))))
+    audit.follow(exchange.apply(2, Entry(10**17, (Run("later", 1, (*forgetting, AddAsset("OLD", 2))),))))
+    assert audit_to_json(audit, exchange)["assets"][0]["deposits"] == "0.00"
