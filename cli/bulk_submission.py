@@ -23,7 +23,7 @@ import msgspec
 import typer
 
 from cli.access import Access, talk
-from cli.decimals import decimals_at
+from cli.decimals import NodeDecimals
 from cli.diagnosis import unknown_symbol
 from cli.errors import ExitCode, WrongUsageError, tell
 from cli.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, lines_of_pipe, read_command
@@ -58,11 +58,11 @@ def submit_file(file: str, *, access: Access, output: OutputFormat | None, batch
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
-            order_file = OrderFile(name, lines_of_file(name, descriptor, decimals_at(access)), rows, batch=batch or "")
+            order_file = OrderFile(name, lines_of_file(name, descriptor, NodeDecimals(access)), rows, batch=batch or "")
             count = order_file.count
             commands = _in_turn(order_file.commands(from_line))
         elif batch is None:
-            commands = _from_pipe(lines_of_pipe(name, descriptor, decimals_at(access)), from_line, lost_answers)
+            commands = _from_pipe(lines_of_pipe(name, descriptor, NodeDecimals(access)), from_line, lost_answers)
         else:
             raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
         bulk = BulkSubmission(commands, _writer(output), lost_answers)

@@ -2,32 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import cache
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Coroutine, Iterable
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from cli.access import Access, talk
-from raftbook.json_format.typed_numbers import Decimals
+from raftbook.errors import ProblemError
+from raftbook.json_format.decimals import Decimals, Pair
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
+_AnswerT = TypeVar("_AnswerT")
 
-def decimals_at(access: Access) -> Callable[[], Decimals]:
-    """A function that asks when it is first called. Most commands never need it."""
 
-    @cache
-    def ask() -> Decimals:
+class NodeDecimals(Decimals):
+    """Most commands never make it ask."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+
+    def _symbols(self) -> Iterable[str]:
+        return self._instruments
+
+    def _of_instrument(self, symbol: str) -> Pair | None:
+        return self._instruments.get(symbol)
+
+    def _of_asset(self, asset: str) -> int | None:
+        return self._assets.get(asset)
+
+    def _symbol_of_order(self, account: str, name: int | str) -> str | None:
+        async def ask(client: RaftbookClient) -> str | None:
+            try:
+                if isinstance(name, int):
+                    return (await client.order(account=account, order_id=name))["symbol"]
+                return (await client.order(account=account, client_order_id=name))["symbol"]
+            except (ProblemError, ValueError):  # The order may be in the same file, or its name may be wrong.
+                return None
+
+        return self._ask(ask) if len(set(self._instruments.values())) > 1 else None
+
+    @cached_property
+    def _instruments(self) -> dict[str, Pair]:
+        listed = self._ask(lambda client: client.instruments())
+        return {one["symbol"]: (one["price_decimals"], one["quantity_decimals"]) for one in listed}
+
+    @cached_property
+    def _assets(self) -> dict[str, int]:
+        return {one["asset"]: one["decimals"] for one in self._ask(lambda client: client.assets())}
+
+    def _ask(self, question: Callable[[RaftbookClient], Coroutine[Any, Any, _AnswerT]]) -> _AnswerT:
         from concurrent.futures import ThreadPoolExecutor
 
-        with ThreadPoolExecutor(1) as thread:  # The reader of a pipe calls this from a running event loop.
-            return thread.submit(talk, access, _decimals).result()
-
-    return ask
-
-
-async def _decimals(client: RaftbookClient) -> Decimals:
-    return Decimals(
-        {one["symbol"]: (one["price_decimals"], one["quantity_decimals"]) for one in await client.instruments()},
-        {one["asset"]: one["decimals"] for one in await client.assets()},
-    )
+        with ThreadPoolExecutor(1) as thread:  # The reader of a pipe asks from a running event loop.
+            return thread.submit(talk, self._access, question).result()

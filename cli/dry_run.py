@@ -17,7 +17,7 @@ import typer
 
 from cli.access import Access, talk
 from cli.bulk_submission import opened, refusal
-from cli.decimals import decimals_at
+from cli.decimals import NodeDecimals
 from cli.diagnosis import remedy_of
 from cli.errors import ExitCode, tell
 from cli.matcher import ORIGIN, execute
@@ -334,7 +334,7 @@ def dry_run_file(file: str, *, access: Access, output: OutputFormat | None, from
     """The same for each line of `file`, which is held in memory. Each command sees the effects of those before it."""
     read: list[tuple[Line, Command | InvalidCommandError, KeptConditions]] = []
     with opened(file) as descriptor:
-        for line in lines_of_file(file, descriptor, decimals_at(access)):
+        for line in lines_of_file(file, descriptor, NodeDecimals(access)):
             if line.number >= from_line:
                 kept = KeptConditions()
                 try:

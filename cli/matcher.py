@@ -10,8 +10,8 @@ import msgspec
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import Json, admitted, book_to_json, command_from_json, dumps, event_to_json, fields_from_json
-from raftbook.json_format.typed_numbers import Decimals
-from raftbook.order_files import Line, with_decided_numbers
+from raftbook.json_format.decimals import ExchangeDecimals
+from raftbook.order_files import Line
 from raftbook.vocabulary.commands import AddInstrument, Command, Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
 
@@ -49,7 +49,7 @@ class Matcher:
     def answer(self, line: Line) -> list[Json]:
         """Executes one line of input. Returns its events, a book, or a rejection if the line is not a command."""
         try:
-            return self._answer(with_decided_numbers(line, self._decimals))
+            return self._answer(line)
         except InvalidCommandError as error:
             self.refused.append(line.number)
             rejection = _rejection(line, Reason.MALFORMED, str(error))
@@ -68,13 +68,6 @@ class Matcher:
     def book(self, symbol: str, depth: int | None = None) -> Json:
         return book_of(self.exchange, self.exchange.log_index, symbol, depth)
 
-    def _decimals(self) -> Decimals:
-        instruments, assets = self.exchange.instruments.items(), self.exchange.assets.items()
-        return Decimals(
-            {symbol: (one.price_decimals, one.quantity_decimals) for symbol, one in instruments},
-            {name: one.decimals for name, one in assets},
-        )
-
     def _answer(self, line: Line) -> list[Json]:
         if line.text is None:
             raise InvalidCommandError(line.fault)
@@ -88,6 +81,7 @@ class Matcher:
             dumps(fields),
             generate_client_order_id=lambda: f"line-{line.number}",
             admit=lambda command, conditions: admitted(command, conditions, self.exchange, log_time),
+            decimals=ExchangeDecimals(self.exchange),
         )
         return self.execute(command, log_time)
 

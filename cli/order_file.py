@@ -31,7 +31,7 @@ from raftbook.order_files import Line, OrderFileReader, with_decided_numbers
 if TYPE_CHECKING:
     from io import BufferedReader
 
-    from raftbook.json_format.typed_numbers import Decimals
+    from raftbook.json_format.decimals import Decimals
     from raftbook.vocabulary.commands import Command
 
 CHUNK_BYTES: Final = 1 << 16
@@ -70,7 +70,7 @@ def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[li
     yield reader.finish()
 
 
-async def lines_of_pipe(name: str, descriptor: int, decimals: Callable[[], Decimals]) -> AsyncIterator[Line]:
+async def lines_of_pipe(name: str, descriptor: int, decimals: Decimals) -> AsyncIterator[Line]:
     """Like `lines_of_file`, but yields each line as it arrives. Other tasks run while it waits."""
     reader = OrderFileReader(is_live=True)
     while True:
@@ -142,7 +142,7 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     return document
 
 
-def lines_of_file(name: str, descriptor: int, decimals: Callable[[], Decimals]) -> Iterator[Line]:
+def lines_of_file(name: str, descriptor: int, decimals: Decimals) -> Iterator[Line]:
     """The commands of a file in any format that OrderFileReader knows. At the end, tells the user what was skipped.
 
     Raises WrongUsageError if the file as a whole has no orders.

@@ -79,10 +79,9 @@ def submit_and_report(
 
 def with_plain_numbers(fields: Json, access: Access) -> dict[str, Any]:
     """Asks a node what a number such as `1,500` means, if the fields have one."""
-    from cli.decimals import decimals_at
-    from raftbook.json_format.typed_numbers import decided_numbers
+    from cli.decimals import NodeDecimals
 
-    return {**fields, **decided_numbers(fields, decimals_at(access))}
+    return {**fields, **NodeDecimals(access).decided(fields)}
 
 
 def new_client_order_id() -> str:

@@ -28,6 +28,7 @@ from raftbook.json_format import (
     value_of_field,
 )
 from raftbook.json_format.commands import Source, json_from_fields
+from raftbook.json_format.decimals import Decimals, ExchangeDecimals
 from raftbook.node.config import LimitsConfig
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
@@ -68,19 +69,25 @@ def admission(service: NodeService, caller: Caller) -> Admit:
     return admit
 
 
+def decimals_for(service: NodeService, caller: Caller) -> Decimals:
+    """Nothing is looked up unless a command cannot be read."""
+    return ExchangeDecimals(service.state.exchange, caller.is_for)
+
+
 def command_reader(service: NodeService, caller: Caller) -> Callable[[Source], Command]:
     """Reads a command of any kind that `caller` has sent. It raises InvalidCommandError."""
-    admit = admission(service, caller)
-    return lambda data: command_from_json(data, generate_client_order_id=_random_id, admit=admit)
+    admit, decimals = admission(service, caller), decimals_for(service, caller)
+    return lambda data: command_from_json(data, generate_client_order_id=_random_id, admit=admit, decimals=decimals)
 
 
 async def read_command(request: Request, query: Query, op: str, service: NodeService) -> Command:
     """The command of kind `op`. Raises InvalidCommandError, or a 400, 413 or 415 problem."""
     body = await _read_object(request, service.config.limits)
-    admit = admission(service, caller_of(request.scope))
+    caller = caller_of(request.scope)
+    admit, decimals = admission(service, caller), decimals_for(service, caller)
     if outside := _fields_outside(query):
-        return command_from_fields(op, _joined(body, outside), admit=admit)
-    return command_from_json(body, op, generate_client_order_id=random_client_order_id, admit=admit)
+        return command_from_fields(op, _joined(body, outside), admit=admit, decimals=decimals)
+    return command_from_json(body, op, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals)
 
 
 async def read_fields(request: Request, query: Query, limits: LimitsConfig) -> dict[str, object]:

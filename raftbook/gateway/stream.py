@@ -21,7 +21,7 @@ from starlette.websockets import WebSocket
 from raftbook.errors import BusyError, ProblemError
 from raftbook.feed import Channel
 from raftbook.gateway.access import AccessControl, StreamAccess
-from raftbook.gateway.body import admission
+from raftbook.gateway.body import admission, decimals_for
 from raftbook.gateway.mass_cancels import cancel_before
 from raftbook.gateway.responses import check_not_draining
 from raftbook.gateway.staleness import StaleNotices
@@ -103,7 +103,8 @@ class _Session(StreamSession):
         return taken
 
     async def _submit(self, request: Request) -> None:
-        submission = read_command(request, admission(self._service, self._access.reader))
+        service, caller = self._service, self._access.reader
+        submission = read_command(request, admission(service, caller), decimals_for(service, caller))
         check_not_draining(self._service)
         await self._service.wait_joined(timeout_s=submission.wait_s)
         # Check after each await: the key may have been revoked meanwhile.

@@ -38,6 +38,7 @@ from raftbook.json_format import (
     fields_from_json,
     value_of_field,
 )
+from raftbook.json_format.decimals import Decimals
 from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import Form, form_of
 from raftbook.json_format.market import BALANCES, ORDERS
@@ -198,10 +199,12 @@ def channel_in(fields: Mapping[str, Any]) -> Channel:
     return market_channel(name, symbol)
 
 
-def read_command(request: Request, admit: Admit | None = None) -> CommandRequest:
+def read_command(request: Request, admit: Admit | None = None, decimals: Decimals | None = None) -> CommandRequest:
     """The command of a request. Raises InvalidCommandError, or a 400 problem."""
     fields, wait_s = command_fields(request)
-    command = command_from_fields(request.op, fields, generate_client_order_id=random_client_order_id, admit=admit)
+    command = command_from_fields(
+        request.op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
+    )
     if request.encoding is _JSON:
         return CommandRequest(command, wait_s, _id_text(request.request_id), _JSON)
     return CommandRequest(command, wait_s, shown_request_id(request.request_id), request.encoding)

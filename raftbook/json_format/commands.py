@@ -4,7 +4,7 @@ This checks names, types and ranges of fields (fields.py). The engine checks eve
 
 This module uses no randomness, clock or state. The caller passes functions that do: `generate_client_order_id` makes
 an id for a new order that has none, and `admit` checks the conditions of a command (`Conditions`). Without the
-function, such a command is refused.
+function, such a command is refused. So is a number with two readings, such as `1,500`, unless `decimals` decide it.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from raftbook.errors import InvalidCommandError
+from raftbook.json_format.decimals import Decimals
 from raftbook.json_format.fields import expected_of, invalid
 from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import FORMS, OPERATIONS, Admit, Form
@@ -61,6 +62,7 @@ def command_from_json(
     *,
     generate_client_order_id: Callable[[], str] | None = None,
     admit: Admit | None = None,
+    decimals: Decimals | None = None,
 ) -> Command:
     """The command of one JSON object. O(size).
 
@@ -71,20 +73,28 @@ def command_from_json(
     try:
         return _read_command(data, op, generate_client_order_id, admit)
     except InvalidCommandError:
-        spelled = _in_own_words(data, op)
+        spelled = _in_own_words(data, op, decimals)
         if spelled is None:
             raise
         return _read_command(spelled, op, generate_client_order_id, admit)
 
 
-def _in_own_words(data: Source, op: str | None) -> bytes | None:
+def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> bytes | None:
     """The same object with raftbook's names and values; None if that changes nothing."""
     try:
         fields = _fields_decoder.decode(data)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
     own = respelled(fields, may_add_op=op is None)
+    if decimals is not None:
+        own.update(decided_fields(own, decimals))
     return None if own == fields else _encoder.encode(own)
+
+
+def decided_fields(fields: Mapping[str, Source], decimals: Decimals) -> dict[str, Source]:
+    """`Decimals.decided`, for fields that are `Raw` JSON."""
+    decided = decimals.decided({name: value_of_field(raw) for name, raw in fields.items()})
+    return {name: msgspec.Raw(_encoder.encode(text)) for name, text in decided.items()}
 
 
 def _read_command(
@@ -123,6 +133,7 @@ def command_from_fields(
     *,
     generate_client_order_id: Callable[[], str] | None = None,
     admit: Admit | None = None,
+    decimals: Decimals | None = None,
 ) -> Command:
     """Like `command_from_json`, for a mapping of fields with Python values or `Raw` JSON.
 
@@ -130,7 +141,7 @@ def command_from_fields(
     that reads back as the same float. Raises InvalidCommandError.
     """
     return command_from_json(
-        json_from_fields(fields), op, generate_client_order_id=generate_client_order_id, admit=admit
+        json_from_fields(fields), op, generate_client_order_id=generate_client_order_id, admit=admit, decimals=decimals
     )
 
 

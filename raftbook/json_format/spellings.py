@@ -77,13 +77,16 @@ def field_named(name: str) -> str | None:
     return _FIELDS.get(_plain(name))
 
 
+def is_money_as_quantity(field: str, text: str) -> bool:
+    """`$100` is an amount to spend. It must not become 100 shares."""
+    return field.endswith("quantity") and any(sign in text for sign in CURRENCY_SIGNS)
+
+
 @lru_cache(4096)
 def value_of(field: str, text: str, mark: str = "") -> str:
     """The value that raftbook has for `text`, or `text` itself if it is not known. For `mark`, see `read_number`."""
     if field in NUMBERS:
-        # `$100` is an amount to spend. It must not become 100 shares.
-        is_money = field.endswith("quantity") and any(sign in text for sign in CURRENCY_SIGNS)
-        return text if is_money else read_number(text, mark=mark)
+        return text if is_money_as_quantity(field, text) else read_number(text, mark=mark)
     return _VALUES.get(field, {}).get(_plain(text), text)
 
 

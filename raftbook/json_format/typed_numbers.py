@@ -7,9 +7,9 @@ Some countries put a point before the decimals, others a comma, and each groups 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final
 
 CURRENCY_SIGNS: Final = "$€£¥"
 _GROUP_DIGITS: Final = 3
@@ -72,38 +72,3 @@ def read_number(text: str, *, mark: str = "", decimals: int | None = None) -> st
     if len(readings) == 1:
         (mark,) = readings
     return readings.get(mark, _bare(text))
-
-
-class Decimals(NamedTuple):
-    """The decimals of an exchange: those of price and quantity by symbol, and those of each asset."""
-
-    instruments: Mapping[str, tuple[int, int]]
-    assets: Mapping[str, int]
-
-    def of(self, field: str, command: Mapping[str, object]) -> int | None:
-        """How many decimals this field of the command can have; None if that is not known."""
-        if field in ("amount", "credit_limit"):
-            return self.assets.get(str(command.get("asset")))
-        own = (command.get("price_decimals"), command.get("quantity_decimals"))
-        if isinstance(own[0], int) and isinstance(own[1], int):
-            pairs = [(own[0], own[1])]
-        else:  # A replace need not name its symbol. Then it may be any.
-            pairs = [pair for symbol, pair in self.instruments.items() if command.get("symbol") in (None, symbol)]
-        if field.endswith(("price", "tick_size")):
-            return max((price for price, _ in pairs), default=None)
-        if field.endswith(("quantity", "lot_size")):
-            return max((quantity for _, quantity in pairs), default=None)
-        return max(map(sum, pairs), default=None) if field.endswith(("spend", "notional")) else None
-
-
-def decided_numbers(command: Mapping[str, object], decimals: Callable[[], Decimals]) -> dict[str, str]:
-    """The fields of a command whose comma the decimals decide, as plain numbers. Calls `decimals` only if in doubt."""
-    return {
-        field: read_number(value, decimals=decimals().of(field, command))
-        for field, value in command.items()
-        if field.endswith(_AMOUNTS) and isinstance(value, str) and "," in value and doubt_about(value)
-    }
-
-
-_AMOUNTS: Final = ("price", "quantity", "size", "spend", "notional", "amount", "credit_limit")
-"""How the names of the fields end whose decimals an instrument or an asset fixes."""

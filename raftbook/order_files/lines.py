@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import fields_from_json, value_of_field
+from raftbook.json_format import fields_from_json
+from raftbook.json_format.commands import decided_fields
+from raftbook.json_format.decimals import Decimals
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, decimal_text
-from raftbook.json_format.typed_numbers import Decimals, decided_numbers
 
 Fields: TypeAlias = Mapping[str, object]
 """Those of one command."""
@@ -42,7 +43,7 @@ def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Li
 _MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9],[0-9]{3}")
 
 
-def with_decided_numbers(line: Line, decimals: Callable[[], Decimals]) -> Line:
+def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
     """The line without the numbers that its file leaves in doubt, such as `1,500`, as far as `decimals` decide them."""
     if line.text is None or _MAY_BE_IN_DOUBT.search(line.text) is None:
         return line
@@ -50,7 +51,7 @@ def with_decided_numbers(line: Line, decimals: Callable[[], Decimals]) -> Line:
         fields = fields_from_json(line.text)
     except InvalidCommandError:
         return line  # The reader of its command reports this.
-    decided = decided_numbers({name: value_of_field(raw) for name, raw in fields.items()}, decimals)
+    decided = decided_fields(fields, decimals)
     return line._replace(text=msgspec.json.encode(fields | decided)) if decided else line
 
 

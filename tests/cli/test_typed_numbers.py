@@ -6,11 +6,11 @@ import json
 import os
 import re
 
-import httpx
 import pytest
 from typer.testing import CliRunner
 
 from cli.main import app
+from raftbook import SyncClient
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.typed_numbers import read_number
 from tests.cli.served_node import served_node
@@ -142,9 +142,21 @@ def test_otherwise_both_readings_are_named(url, words):
     assert (result.exit_code, BOTH in result.stderr) == (2, True), result.output
 
 
-def test_http_names_both_readings(url):
-    order = {"symbol": "ETH", "side": "buy", "price": "1,085", "quantity": "1", "client_order_id": "h"}
-    assert BOTH in httpx.post(f"{url}/v1/orders", json=order).json()["detail"]
+def test_a_replace_has_the_decimals_of_its_order(url):
+    entered = json.loads(run(url, "submit --symbol ACME --side buy --price 1 --quantity 1 --client-order-id r").stdout)
+    assert '"quantity":"1085"' in run(url, "replace --client-order-id r --quantity 1,085").stdout
+    assert '"quantity":"2085"' in run(url, f"replace --order-id {entered['order']['order_id']} --quantity 2,085").stdout
+
+
+def test_decimals_do_not_make_a_quantity_of_money(url):
+    assert run(url, "submit --symbol ACME --side buy --price 1 --quantity $1,085").exit_code == 2
+
+
+def test_the_blocking_client(url):
+    order = {"op": "new", "side": "buy", "price": "1", "quantity": "1,085"}
+    with SyncClient(url) as client:
+        whole, fine = client.submit_many([{**order, "symbol": "ACME"}, {**order, "symbol": "ETH"}])
+    assert (whole["order"]["quantity"], BOTH in fine["detail"]) == ("1085", True)
 
 
 TABLE = 'Monday\nsymbol,side,quantity,price\nACME,buy,"1,085",1\n'

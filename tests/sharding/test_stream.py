@@ -254,3 +254,11 @@ async def test_feeds_and_orders_of_a_restored_shard_end_with_an_error(streams):
             with pytest.raises(ProblemError, match="restart the gateway"):
                 await attempt
         assert (await session.submit({"op": "new", **order("a1")}))["status"] == "accepted"
+
+
+async def test_the_shard_decides_a_number_with_two_readings(streams):
+    async with RaftbookClient(streams.url) as client, client.session() as session:
+        for name, door in (("by-stream", session), ("by-http", client)):
+            assert (await door.submit({"op": "new", **beta(name, quantity="1,500")}))["order"]["quantity"] == "1500"
+            replace = {"op": "replace", "account": "alice", "client_order_id": name, "quantity": "2,500"}
+            assert (await door.submit(replace))["order"]["quantity"] == "2500"

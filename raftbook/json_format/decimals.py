@@ -1,0 +1,98 @@
+"""The decimals of instruments and assets decide what a number such as `1,500` means in a command."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from raftbook.json_format.fields import DEFAULT_ACCOUNT
+from raftbook.json_format.spellings import is_money_as_quantity
+from raftbook.json_format.typed_numbers import doubt_about, read_number
+
+if TYPE_CHECKING:
+    from raftbook.engine.exchange import Exchange
+
+Pair: TypeAlias = tuple[int, int]
+"""The decimals of prices and of quantities."""
+
+_AMOUNTS: Final = ("price", "quantity", "size", "spend", "notional", "amount", "credit_limit")
+"""How the names of the fields end whose decimals an instrument or an asset fixes."""
+
+
+class Decimals(ABC):
+    """What an exchange knows. It is asked only about numbers with two readings. None means that it does not know."""
+
+    @abstractmethod
+    def _symbols(self) -> Iterable[str]: ...
+
+    @abstractmethod
+    def _of_instrument(self, symbol: str) -> Pair | None: ...
+
+    @abstractmethod
+    def _of_asset(self, asset: str) -> int | None: ...
+
+    @abstractmethod
+    def _symbol_of_order(self, account: str, name: int | str) -> str | None:
+        """`name` is the order id or the client order id."""
+
+    def decided(self, command: Mapping[str, object]) -> dict[str, str]:
+        """The fields of a command that have a comma with two readings, each as `read_number` returns it."""
+        return {
+            field: read_number(value, decimals=self._of_field(field, command))
+            for field, value in command.items()
+            if field.endswith(_AMOUNTS) and isinstance(value, str) and "," in value
+            if doubt_about(value) and not is_money_as_quantity(field, value)
+        }
+
+    def _of_field(self, field: str, command: Mapping[str, object]) -> int | None:
+        if field in ("amount", "credit_limit"):
+            return self._of_asset(str(command.get("asset")))
+        pair = self._of_command(command)
+        if pair is None:
+            return None
+        if field.endswith(("price", "tick_size")):
+            return pair[0]
+        if field.endswith(("quantity", "lot_size")):
+            return pair[1]
+        return sum(pair) if field.endswith(("spend", "notional")) else None
+
+    def _of_command(self, command: Mapping[str, object]) -> Pair | None:
+        price, quantity = command.get("price_decimals"), command.get("quantity_decimals")
+        if isinstance(price, int) and isinstance(quantity, int):
+            return price, quantity
+        symbol, name = command.get("symbol"), command.get("order_id") or command.get("client_order_id")
+        if symbol is None and isinstance(name, int | str):  # A replace need not name its symbol.
+            symbol = self._symbol_of_order(str(command.get("account") or DEFAULT_ACCOUNT), name)
+        return self._widest if symbol is None else self._of_instrument(str(symbol))
+
+    @cached_property
+    def _widest(self) -> Pair | None:
+        """For an order that is still on its way: it may be in any instrument. O(instruments)."""
+        pairs = list(filter(None, map(self._of_instrument, self._symbols())))
+        return (max(price for price, _ in pairs), max(quantity for _, quantity in pairs)) if pairs else None
+
+
+class ExchangeDecimals(Decimals):
+    """`may_see` says of which accounts the sender may know the orders. By default, of all."""
+
+    def __init__(self, exchange: Exchange, may_see: Callable[[str], bool] = lambda _: True) -> None:
+        self._exchange = exchange
+        self._may_see = may_see
+
+    def _symbols(self) -> Iterable[str]:
+        return self._exchange.instruments
+
+    def _of_instrument(self, symbol: str) -> Pair | None:
+        found = self._exchange.instruments.get(symbol)
+        return None if found is None else (found.price_decimals, found.quantity_decimals)
+
+    def _of_asset(self, asset: str) -> int | None:
+        found = self._exchange.assets.get(asset)
+        return None if found is None else found.decimals
+
+    def _symbol_of_order(self, account: str, name: int | str) -> str | None:
+        exchange = self._exchange
+        order = exchange.order(name) if isinstance(name, int) else exchange.order_by_client_id(account, name)
+        return order.symbol if order is not None and order.account == account and self._may_see(account) else None
