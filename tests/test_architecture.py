@@ -121,7 +121,7 @@ THIRD_PARTY = {
     INTAKE: (),
     MARKET_DATA: ("librt", "msgspec", "sortedcontainers"),
     JSON_FORMAT: ("librt", "msgspec", "mypy_extensions"),
-    ORDER_FILES: ("msgspec", "python_calamine"),
+    ORDER_FILES: ("msgspec", "python_calamine", "xlrd"),
     STATE_MACHINE: ("librt",),
     FEED: (),
     SIGNING: ("cryptography",),

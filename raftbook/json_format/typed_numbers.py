@@ -15,10 +15,10 @@ CURRENCY_SIGNS: Final = "$€£¥"
 _GROUP_DIGITS: Final = 3
 _GAPS: Final = " '\u00a0\u202f\u2009\u2019"
 _NOTATIONS: Final = {
-    # India groups by two digits before the last three: 1,00,000.
+    # India groups by two digits before the last three: 1,00,000. Below 1, decimals may be grouped too: 0.000 001.
     mark: re.compile(
         rf"(?P<whole>-?(?:[0-9]+|[1-9][0-9]{{0,2}}(?P<gap>[{other}{_GAPS}])(?:[0-9]{{2,3}}(?P=gap))*[0-9]{{3}}))"
-        rf"(?:[{mark}](?P<fraction>[0-9]+))?"
+        rf"(?:[{mark}](?P<fraction>(?:(?<=^0.)(?:[0-9]{{3}}[{_GAPS}])+)?[0-9]+))?"
     )
     for mark, other in (".,", ",.")
 }
@@ -33,7 +33,8 @@ def _bare(text: str) -> str:
 def _readings(text: str) -> Mapping[str, str]:
     """What the text means with each decimal mark. Cached, since prices and sizes repeat."""
     return {
-        mark: match["whole"].translate(_NO_GAPS) + (f".{match['fraction']}" if match["fraction"] else "")
+        mark: match["whole"].translate(_NO_GAPS)
+        + (f".{match['fraction'].translate(_NO_GAPS)}" if match["fraction"] else "")
         for mark, notation in _NOTATIONS.items()
         if (match := notation.fullmatch(_bare(text)))
     }

@@ -54,7 +54,9 @@ class FixLog(LineFormat):
         tags = dict(part.split("=", 1) for part in parts if "=" in part)
         kind, name = tags.get("35"), tags.get("11", "")
         instructions = tags.get("18", "").split()
-        if kind in ("D", "G") and (_ALL_OR_NONE in instructions or tags.get("110", "").strip("0.")):
+        has_minimum = _ALL_OR_NONE in instructions or tags.get("110", "").strip("0.")
+        # An order that is filled whole or killed meets every minimum.
+        if kind in ("D", "G") and has_minimum and value_of("time_in_force", tags.get("59", "")) != "fok":
             raise InvalidCommandError("raftbook has no orders with MinQty (110) or all-or-none (18=G); remove the tag")
         if kind == "D":
             passive = {"post_only": True} if _WITHOUT_INITIATING in instructions else {}

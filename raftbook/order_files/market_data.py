@@ -21,8 +21,8 @@ _KINDS_BY_NAMES: Final = {
 }
 """One of these names, or all that a plus joins, show the kind."""
 _KINDS_BY_BEGINNING: Final = {
-    b"ARROW1": "a Feather file",
-    b"PAR1": "a Parquet file",
+    b"ARROW1\0": "a Feather file",
+    b"PAR1\x15": "a Parquet file",
     b"\x89HDF": "an HDF5 file",
     b"DBN\x01": "a DBN file",
     b"DBN\x02": "a DBN file",

@@ -16,8 +16,7 @@ from raftbook.order_files.market_data import refuse_binary, refuse_by_line, refu
 from raftbook.order_files.order_flow import flow_of
 from raftbook.order_files.rows import MOST_ROWS_BEFORE_NAMES, names_columns, sheet_of_text
 from raftbook.order_files.tables import Table
-from raftbook.order_files.unpacking import Unpacker
-from raftbook.order_files.workbooks import may_be_workbook, sheet_of_workbook
+from raftbook.order_files.unpacking import Unpacker, may_be_workbook
 
 _WHITE_SPACE: Final = b" \t\r\n"
 _FILLED_LINE: Final = re.compile(rb"(\S[^\n]*)(\n?)")
@@ -134,10 +133,15 @@ class OrderFileReader:
             lines = list(objects_of(text))
             if lines:
                 _refuse_market_data(lines[0].text or b"")
-            elif not self._is_live:
-                raise InvalidCommandError("the array is empty; it has no orders")
+            else:
+                self.notes.append("the array is empty; it has no orders")
             return lines
-        sheet = sheet_of_workbook(text, self.notes) if may_be_workbook(text) else sheet_of_text(text)
+        if may_be_workbook(text):
+            from raftbook.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
+
+            sheet = sheet_of_workbook(text, self.notes)
+        else:
+            sheet = sheet_of_text(text)
         return list(Table(sheet, self.notes, self._defaults).lines())
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from types import MappingProxyType
@@ -15,15 +16,22 @@ DELIMITERS: Final = ",;\t|"
 MOST_ROWS_BEFORE_NAMES: Final = 50
 _FEWEST_KNOWN_NAMES: Final = 2
 _MOST_NOTED: Final = 5
+_LETTERS: Final = 26
+ERROR_TEXT: Final = re.compile(r"#(N/A|NV|N/D|[A-Z/0]+[!?]|#+)|Err:[0-9]{3}")
+"""What spreadsheets show in a cell with an error, or in one that is too narrow."""
 
 
 class Row(NamedTuple):
-    """In a workbook, `numbers` are the places of the cells that hold no text, and `faults` says why others are lost."""
+    """In a workbook, `numbers` are the places of the cells that hold no text, and `faults` says why others are lost.
+
+    The cells at the places in `merged` begin in a row above.
+    """
 
     number: int
     cells: list[str]
     numbers: frozenset[int] = frozenset()
     faults: Mapping[int, str] = MappingProxyType({})
+    merged: frozenset[int] = frozenset()
 
     def cell(self, place: int) -> str:
         # An apostrophe in front keeps spreadsheets from taking text for a number or a formula.
@@ -35,8 +43,6 @@ class Sheet(NamedTuple):
 
     rows: Callable[[], Iterator[Row]]
     delimiter: str = ""
-    hides_errors: bool = False
-    """Whether a cell with an error looks empty."""
 
     def names(self) -> Row | None:
         """The row with the names of the columns."""
@@ -46,6 +52,27 @@ class Sheet(NamedTuple):
 
 def plain_name(name: str) -> str:
     return "".join(filter(str.isalnum, name.casefold()))
+
+
+def place_of(cell_name: str) -> int:
+    """0 for A7, 26 for AA7."""
+    place = 0
+    for letter in re.sub(r"[^A-Z]", "", cell_name.upper()):
+        place = place * _LETTERS + ord(letter) - ord("A") + 1
+    return place - 1
+
+
+def cell_name(place: int, number: int) -> str:
+    """The reverse of `place_of`."""
+    letters = ""
+    while place >= 0:
+        place, letter = divmod(place, _LETTERS)
+        letters, place = chr(ord("A") + letter) + letters, place - 1
+    return f"{letters}{number}"
+
+
+def error_fault(text: str) -> str:
+    return f"holds the error {text}; correct it"
 
 
 def skipped(numbers: Sequence[int], why: str) -> list[str]:

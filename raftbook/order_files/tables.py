@@ -6,7 +6,6 @@ because it could change what the order means.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
 from typing import Final
@@ -17,8 +16,7 @@ from raftbook.json_format.spellings import NUMBERS, field_named, value_of
 from raftbook.json_format.typed_numbers import doubt_about, shown_mark
 from raftbook.order_files.lines import Line, command_line
 from raftbook.order_files.market_data import refuse_by_names
-from raftbook.order_files.rows import Row, Sheet, plain_name, skipped
-from raftbook.order_files.workbooks import cell_name
+from raftbook.order_files.rows import ERROR_TEXT, Row, Sheet, cell_name, error_fault, plain_name, skipped
 
 _STATE_OF_ORDER: Final = frozenset({"filledquantity", "leavesquantity", "visiblequantity", "notional", "status"})
 """Columns in which `raftbook orders -o csv` shows the state of an order. A new order has none of them."""
@@ -29,8 +27,6 @@ _WITHOUT_MEANING: Final = frozenset(
 )
 """Columns that match no field of a command. They are skipped."""
 _TOTALS: Final = ("total", "sum", "subtotal", "grand total")
-_ERROR: Final = re.compile(r"#(N/A|NV|N/D|[A-Z/0]+[!?]|#+)|Err:[0-9]{3}")
-"""What spreadsheets write into CSV for a cell with an error, or for one that is too narrow."""
 
 
 class Table:
@@ -69,7 +65,18 @@ class Table:
                 yield command_line(row.number, fields, self._defaults)
 
     def _orders(self) -> Iterator[Row]:
-        return (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_total(row))
+        return (row for row in self._sheet.rows() if row.number > self._names_at and not self._why_skipped(row))
+
+    def _why_skipped(self, row: Row) -> str:
+        """Empty if the row is meant as an order."""
+        if self._is_total(row):
+            return "a total"
+        return "no values of an order" if (row.merged or row.faults) and self._is_blank(row) else ""
+
+    def _is_blank(self, row: Row) -> bool:
+        """The lower part of merged cells is no second order. Nor is a row with failed lookups and no side."""
+        own = self._columns.keys() - row.merged
+        return not any(row.cell(place) or (place in row.faults and place in self._sides) for place in own)
 
     def _is_total(self, row: Row) -> bool:
         """A row with a side is an order, even if its symbol is SUM."""
@@ -110,12 +117,13 @@ class Table:
         marks: dict[str, set[str]] = {field: set() for field in self._columns.values() if field in NUMBERS}
         others = {place: name for place, name in enumerate(self._names) if place not in self._columns}
         unknown: list[str] = []
-        totals, count = [], 0
+        left_out: dict[str, list[int]] = {}
+        count = 0
         for row in self._sheet.rows():
             if row.number <= self._names_at:
                 continue
-            if self._is_total(row):
-                totals.append(row.number)
+            if why := self._why_skipped(row):
+                left_out.setdefault(why, []).append(row.number)
                 continue
             count += 1
             for place, field in self._columns.items():
@@ -136,7 +144,7 @@ class Table:
             )
         if not count:
             raise InvalidCommandError("; ".join(["the file has column names, but no orders", *self._notes]))
-        self._notes += skipped(totals, "a total")
+        self._notes += [note for why, numbers in left_out.items() for note in skipped(numbers, why)]
         return {field: frozenset(of_column - {""}) for field, of_column in marks.items()}
 
     def _skip_labels(self) -> None:
@@ -157,21 +165,12 @@ class Table:
             )
         fields: dict[str, object] = {"op": "new"}
         for place, field in self._columns.items():
-            if fault := self._fault(row, place, field):
+            if fault := _fault(row, place):
                 where = f"cell {cell_name(place, row.number)} (column {self._names[place]!r})"
                 raise InvalidCommandError(f"{where} {fault}", field)
             if text := row.cell(place):
                 fields[field] = self._number(place, text) if field in NUMBERS else _typed(field, value_of(field, text))
         return fields
-
-    def _fault(self, row: Row, place: int, field: str) -> str | None:
-        written = row.cells[place] if place < len(row.cells) else ""
-        if _ERROR.fullmatch(written):
-            return f"holds the error {written}; correct it"
-        # The engine refuses an order that lacks a price which it needs. Other fields would get their defaults.
-        if self._sheet.hides_errors and not written and not field.endswith("price"):
-            return "is empty or holds an error, which this format does not tell apart; save the file as .xlsx or CSV"
-        return row.faults.get(place)
 
     def _number(self, place: int, text: str) -> str:
         """The number as far as the file decides it. The column counts first, then the other columns."""
@@ -190,6 +189,11 @@ class Table:
         if not mark and ("." in text or self._sheet.delimiter == ";" or self._marks_of_file):
             raise InvalidCommandError(f"column {self._names[place]!r}: {doubt}", field)
         return value_of(field, text, mark)
+
+
+def _fault(row: Row, place: int) -> str | None:
+    written = row.cells[place] if place < len(row.cells) else ""
+    return error_fault(written) if ERROR_TEXT.fullmatch(written) else row.faults.get(place)
 
 
 def _typed(field: str, text: str) -> object:

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from raftbook.errors import InvalidCommandError
-from raftbook.order_files.workbooks import may_be_workbook
 
 if TYPE_CHECKING:
     Step = Callable[[bytes, bool], bytes]
@@ -20,6 +19,14 @@ if TYPE_CHECKING:
 _GZIP: Final = b"\x1f\x8b"
 _GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
 _LONGEST_MARK: Final = 4
+
+
+ZIP: Final = b"PK\x03\x04"
+_XLS: Final = b"\xd0\xcf\x11\xe0"
+
+
+def may_be_workbook(data: bytes) -> bool:
+    return data.startswith((ZIP, _XLS))
 
 
 class Unpacker:

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from io import BytesIO
+from struct import pack
 from xml.sax.saxutils import escape
 from zipfile import ZipFile
 
 SHEET = "http://schemas.openxmlformats.org/spreadsheetml/2006/main"
 RELATION = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
 PACKAGE = "http://schemas.openxmlformats.org/package/2006/relationships"
+OASIS = "urn:oasis:names:tc:opendocument:xmlns"
 
 
 class Hidden(list):
     """A hidden row, or the rows of a hidden sheet."""
 
 
-def zipped(files: dict[str, str]) -> bytes:
+def zipped(files: dict[str, str | bytes]) -> bytes:
     data = BytesIO()
     with ZipFile(data, "w") as archive:
         for name, text in files.items():
@@ -48,15 +50,45 @@ def workbook(sheets: dict[str, list], merged: str = "") -> bytes:
     return zipped(files)
 
 
-def open_document(rows: list[list[str]]) -> bytes:
-    """An .ods file."""
-    cell = '<table:table-cell office:value-type="string"><text:p>{}</text:p></table:table-cell>'
-    table = "".join(f"<table:table-row>{''.join(map(cell.format, row))}</table:table-row>" for row in rows)
-    sheet = f'<table:table table:name="A">{table}</table:table>'
+def open_document(rows: str) -> bytes:
+    """An .ods file with this XML as its rows."""
+    spaces = " ".join(f'xmlns:{name}="{OASIS}:{name}:1.0"' for name in ("office", "table", "text"))
     return zipped(
         {
             "mimetype": "application/vnd.oasis.opendocument.spreadsheet",
             "META-INF/manifest.xml": "<manifest:manifest/>",
-            "content.xml": f"<office:spreadsheet>{sheet}</office:spreadsheet>",
+            "content.xml": f'<office:spreadsheet {spaces}><table:table table:name="A">{rows}</table:table>'
+            "</office:spreadsheet>",
+        }
+    )
+
+
+def binary_workbook(rows: list[list], merged: tuple[int, int, int, int]) -> bytes:
+    """An .xlsb file. A cell is text, or its kind of record and its value. `merged` is top, bottom, left and right."""
+
+    def record(kind: int, body: bytes = b"") -> bytes:
+        head = ([number & 0x7F | 0x80, number >> 7] if number > 0x7F else [number] for number in (kind, len(body)))
+        return b"".join(map(bytes, head)) + body
+
+    def text(value: str) -> bytes:
+        return pack("<I", len(value)) + value.encode("utf-16-le")
+
+    sheet = record(129) + record(148, pack("<4I", 0, len(rows) - 1, 0, len(rows[0]) - 1)) + record(145)
+    for index, row in enumerate(rows):
+        sheet += record(0, pack("<IIHHBI", index, 0, 300, 0x1000 * isinstance(row, Hidden), 0, 0))
+        for place, cell in enumerate(row):
+            kind, value = cell if isinstance(cell, tuple) else (6, text(str(cell)))
+            sheet += record(kind, pack("<II", place, 0) + value)
+    sheet += record(146) + record(177, pack("<I", 1)) + record(176, pack("<4I", *merged)) + record(178) + record(130)
+    sheets = record(143) + record(156, pack("<II", 0, 1) + text("r1") + text("Orders")) + record(144)
+    link = (
+        f'<Relationships xmlns="{PACKAGE}"><Relationship Id="r1" Type="{RELATION}/{{}}" Target="{{}}"/></Relationships>'
+    )
+    return zipped(
+        {
+            "_rels/.rels": link.format("officeDocument", "xl/workbook.bin"),
+            "xl/_rels/workbook.bin.rels": link.format("worksheet", "worksheets/sheet1.bin"),
+            "xl/workbook.bin": record(131) + sheets + record(157, bytes(26)) + record(132),
+            "xl/worksheets/sheet1.bin": sheet,
         }
     )

@@ -149,6 +149,17 @@ def test_order_ref_is_a_label_in_a_basket_and_where_it_repeats(column, values, i
 def test_a_condition_of_a_fix_order_is_not_dropped(tag):
     ((_, fault),) = faults(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|{tag}|\n")
     assert "MinQty (110) or all-or-none" in fault
+    ((order,), _) = read(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|59=4|{tag}|\n")
+    assert order["time_in_force"] == "fok"
+
+
+def test_a_program_may_have_no_orders_today():
+    assert read("[]\n") == ([], ["the array is empty; it has no orders"])
+
+
+@pytest.mark.parametrize("title", ["PAR1 basket", "ARROW1"])
+def test_a_title_may_begin_like_a_binary_file(title):
+    assert read(f"{title}\n{TABLE}")[0] == [ALICE, BOB]
 
 
 @pytest.mark.parametrize(
@@ -249,7 +260,6 @@ def test_lobster_messages():
         (b"Trade ID,Symbol,Side,Qty,Price,Fee\n1,ACME,buy,1,2,0\n", "holds a list of trades, not orders"),
         (b"symbol,side,qty,quantity\nACME,buy,1,2\n", "two columns hold the quantity"),
         (b'[{"op":"tick"},\n{"op":"tick"', "object that begins in line 2 does not end"),
-        (b"[]", "the array is empty"),
         (b'[{"op":"tick"},\nhello]', "line 2: expected a JSON object"),
     ],
 )

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import json
+from io import BytesIO
+from pathlib import Path
+from zipfile import ZipFile
+
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from tests.order_files.made_workbooks import Hidden, open_document, workbook
+from raftbook.order_files import OrderFileReader
+from tests.order_files.made_workbooks import Hidden, binary_workbook, open_document, workbook, zipped
 from tests.order_files.test_forms import ALICE, faults, read
 
 NAMES = ["Symbol", "Side", "Qty", "Price", "Account"]
 ORDER = ["ACME", "Buy", 100, "99.50", "alice"]
 OTHER = ["ACME", "Sell", 5, 101, "bob"]
+BLANK = "no values of an order"
 NOT_AVAILABLE = b'<c t="e"><f>NA()</f><v>#N/A</v></c>'
 
 
@@ -80,9 +87,81 @@ def test_the_orders_may_be_on_a_later_sheet():
         read(workbook(sheets))
 
 
-def test_another_format_says_what_it_cannot_show():
-    orders, (note,) = read(open_document([NAMES, ORDER]))
-    assert orders == [ALICE]
-    assert note.startswith("hidden rows count as orders in this format")
-    ((_, fault),) = faults(open_document([NAMES, [*ORDER[:4], ""]]))
-    assert fault.startswith("cell E2 (column 'Account') is empty or holds an error")
+def test_an_order_that_is_merged_over_two_rows_is_one_order():
+    data = workbook({"Orders": [[*NAMES, "Note"], ORDER, ["", "", "", "", "", "more"], OTHER]}, merged="A2:A3")
+    orders, notes = read(data)
+    assert ([order["account"] for order in orders], notes[-1]) == (["alice", "bob"], f"line 3 skipped: {BLANK}")
+
+
+def test_an_unused_row_whose_lookups_fail_is_no_order():
+    data = workbook({"Orders": [NAMES, ORDER, ["", "", "", NOT_AVAILABLE, NOT_AVAILABLE]]})
+    assert read(data) == ([ALICE], [f"line 3 skipped: {BLANK}"])
+
+
+@pytest.mark.parametrize("folder", ["", "book/"])
+def test_the_parts_may_be_in_another_folder(folder):
+    usual = ZipFile(BytesIO(workbook({"Orders": [NAMES, ORDER, Hidden(OTHER)]})))
+    parts = {name.replace("xl/", folder): usual.read(name).decode().replace("xl/", folder) for name in usual.namelist()}
+    assert read(zipped(parts)) == ([ALICE], ["line 3 skipped: hidden in the workbook"])
+
+
+def accounts_or_faults(data):
+    reader = OrderFileReader()
+    lines = [*reader.feed(data), *reader.finish()]
+    return {line.number: line.fault or json.loads(line.text).get("account") for line in lines}, reader.notes
+
+
+@pytest.mark.parametrize("name", ["libreoffice.ods", "libreoffice.xls"])
+def test_what_libreoffice_wrote(name):
+    """Row 7 has no account and the formula `=""`, E8 is merged with E9, and row 14 has formulas with results."""
+    assert accounts_or_faults(Path(__file__).with_name(name).read_bytes()) == (
+        {
+            2: "alice",
+            4: "cell E4 (column 'Account') holds the error #N/A; correct it",
+            7: None,
+            8: "merged",
+            9: "merged",
+            10: "cell D10 (column 'Price') holds the error #DIV/0!; correct it",
+            13: "cell E13 (column 'Account') holds the error #REF!; correct it",
+            14: "bob",
+        },
+        ["sheets skipped: Cover; only Aufträge & co is read", "lines 3, 11, 12 skipped: hidden in the workbook"],
+    )
+
+
+def test_the_records_of_xlsb():
+    error, of_formula = (3, b"\x2a"), (11, b"\x07\0\0\2\0\0\0\x1c\x07\0\0\0\0")
+    rows = [NAMES, ORDER, ORDER[:4], Hidden(OTHER), ORDER[:4], [*ORDER[:4], error], [*ORDER[:4], of_formula]]
+    assert accounts_or_faults(binary_workbook(rows, merged=(1, 2, 4, 4))) == (
+        {
+            2: "alice",
+            3: "alice",
+            5: None,
+            6: "cell E6 (column 'Account') holds the error #N/A; correct it",
+            7: "cell E7 (column 'Account') holds the error #DIV/0!; correct it",
+        },
+        ["line 4 skipped: hidden in the workbook"],
+    )
+
+
+def ods_row(values, attributes="", last=""):
+    cell = '<table:table-cell office:value-type="string"><text:p>{}</text:p></table:table-cell>'
+    return f"<table:table-row {attributes}>{''.join(map(cell.format, values))}{last}</table:table-row>"
+
+
+@pytest.mark.parametrize(
+    ("attributes", "text", "fault"),
+    [
+        ('office:value-type="error"', "<text:p>#NV</text:p>", "the error #NV"),
+        ('office:value-type="float" office:value="0"', "<text:p>Err:502</text:p>", "the error Err:502"),
+        ("", "", "a formula without a result"),
+    ],
+)
+def test_what_other_programs_write_into_ods(attributes, text, fault):
+    filtered = ods_row(OTHER, 'table:visibility="filter" table:number-rows-repeated="2"')
+    cell = f'<table:table-cell table:formula="of:=X()" {attributes}>{text}</table:table-cell>'
+    rest = ods_row([], 'table:visibility="collapse" table:number-rows-repeated="1048000"', "<table:table-cell/>")
+    rows = f"{ods_row(NAMES)}<table:table-row-group>{filtered}</table:table-row-group>{ods_row(ORDER[:4], last=cell)}"
+    found, notes = accounts_or_faults(open_document(rows + rest))
+    assert (list(found), notes) == ([4], ["lines 2, 3 skipped: hidden in the workbook"])
+    assert found[4].startswith(f"cell E4 (column 'Account') holds {fault}")
