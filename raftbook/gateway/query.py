@@ -35,7 +35,7 @@ _NUMBER: Final = re.compile(r"[0-9]{1,19}(\.[0-9]{1,20})?(?:e[+-]?[0-9]{1,3})?",
 TRUE: Final = ("", "true", "1")
 _TIMES: Final = [
     {"type": "integer", "minimum": LEAST_TIME, "maximum": MAX_INTEGER},
-    {"type": "integer", "minimum": 0, "maximum": 0},
+    {"type": "integer", "minimum": 0, "maximum": 1},
     {"type": "string", "format": "date-time"},
     {"type": "string", "format": "date"},
 ]

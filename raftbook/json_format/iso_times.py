@@ -69,8 +69,11 @@ def parse_bound(text: str) -> int:
 
 
 def mistaken_unit(number: int) -> str:
-    """Says why a number cannot be a time in nanoseconds, and what to write. Empty if it can be one, and for 0."""
-    if number == 0 or number >= LEAST_TIME:
+    """Says why a number cannot be a time in nanoseconds, and what to write. Empty if it can be one.
+
+    0 and 1 mean the beginning. A program that polls from the time of its last row plus one begins with 1.
+    """
+    if number in (0, 1) or number >= LEAST_TIME:
         return ""
     for unit, nanoseconds in _OTHER_UNITS.items():
         if LEAST_TIME <= number * nanoseconds <= MAX_INTEGER:

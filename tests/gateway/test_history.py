@@ -87,6 +87,7 @@ async def test_a_time_may_be_a_date_or_iso_8601(fragile_http):
     for params, count in (
         ({"from_time": "2023-11-14", "to_time": "2023-11-15"}, 1),
         ({"from_time": "0", "to_time": "9999-12-31"}, 1),
+        ({"from_time": "1"}, 1),
         ({"to_time": "2023-11-14"}, 0),
         ({"from_time": "2023-11-14T23:13:00+01:00"}, 1),
         ({"from_time": "2023-11-14T22:14:00Z"}, 0),
