@@ -43,7 +43,8 @@ _BREAK: Final = b"\xff"
 _INDEFINITE: Final = 31
 _LENGTH_BYTES: Final = {24: 1, 25: 2, 26: 4, 27: 8}
 
-_EMPTY_BODIES: Final = (b"", b"{}", b"null")
+_EMPTY_BODIES: Final = (b"", b"{}", b"[]", b'""', b"null", b"\xa0", b"\xf6")
+"""The last two are the empty map and the null of CBOR."""
 _BODY: Final = "raftbook.body"
 """The key of the body in the scope of a request."""
 _ReadT = TypeVar("_ReadT")
@@ -137,8 +138,9 @@ async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
 
 
 async def has_no_fields(request: Request, max_body_bytes: int) -> bool:
-    """Whether the body is missing or says nothing. Some libraries send `{}` or `null` with every request."""
-    return b"".join((await read_body(request, max_body_bytes)).split()) in _EMPTY_BODIES
+    """Whether the body is missing or says nothing. Some libraries send `{}` with every request, and PHP sends `[]`."""
+    body = await read_body(request, max_body_bytes)
+    return b"".join(body.split()) in _EMPTY_BODIES
 
 
 def _fields_outside(query: Query) -> dict[str, object]:

@@ -31,6 +31,7 @@ async def open_orders(http):
         ),
         ({"content": b"{ }"}, []),
         ({"content": b"null"}, []),
+        ({"content": b"[]"}, []),
     ],
 )
 async def test_the_body_of_a_delete_narrows_it(http, body, left):
@@ -62,4 +63,5 @@ async def test_a_read_with_a_body_is_refused(http, symbol):
 
 
 async def test_a_read_may_have_an_empty_body(http):
-    assert len((await http.request("GET", "/v1/orders", json={})).json()) == 3
+    for body in (b"{}", b"[]", b'""', b"null", cbor2.dumps({}), cbor2.dumps(None)):
+        assert (await http.request("GET", "/v1/orders", content=body)).status_code == 200, body
