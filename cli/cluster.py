@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -63,10 +64,11 @@ async def _with_histories(client: RaftbookClient, nodes: list[Json]) -> list[Jso
         try:
             async with asyncio.timeout(3 * HISTORY_WAIT_S):
                 (own,) = clients_of(client, [node]).values()
+                with suppress(ProblemError, UnreachableError):  # Then the history is unknown too.
+                    if fault := (await own.node()).get("history_fault"):
+                        return {**node, "history": "failing", "history_complete_from": None, "history_fault": fault}
                 (history,) = await ask_histories({node["id"]: own}, at_least=0, wait_s=HISTORY_WAIT_S)
-                if history.state == "catching_up" and (fault := (await own.node()).get("history_fault")):
-                    return {**node, "history": "failing", "history_complete_from": None, "history_fault": fault}
-        except (TimeoutError, ProblemError, UnreachableError):
+        except TimeoutError:
             return node
         return {**node, "history": history_text(history), "history_complete_from": history.complete_from}
 
