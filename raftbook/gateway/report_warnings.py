@@ -70,9 +70,12 @@ class KnownAccounts:
         keys = self._exchange.api_keys.records.values()
         return dict.fromkeys(account for key in keys for account in key.accounts if account != ALL_ACCOUNTS)
 
+    def is_unseen(self, name: str) -> bool:
+        """False for a caller whose key has only some accounts. It may not learn whether others exist."""
+        return self._caller.sees_all and name not in self
+
     def warning(self, name: str) -> str | None:
-        """None if the account is known. A key for some accounts gets none: it can name only those, which are known."""
-        if not self._caller.sees_all or name in self:
+        if not self.is_unseen(name):
             return None
         self._suggestions_left -= 1
         near = self._nearest(name) if self._suggestions_left >= 0 else []
@@ -124,7 +127,7 @@ class ReportWarnings:
                 continue
             if execution.accepted:
                 warning = self._of_accepted(command, accounts) if type(command) in _WITH_WARNINGS else None
-            elif (name := getattr(command, "account", None)) is not None and name not in accounts:
+            elif (name := getattr(command, "account", None)) is not None and accounts.is_unseen(name):
                 refusal = execution.events[-1]
                 if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:
                     warning = accounts.warning(name)
