@@ -16,6 +16,8 @@ ONE_OF_A_KIND = {
     "Feed",  # One in a node,
     "Intake",  # and so is this;
     "KeptConditions",  # one while a command is read;
+    "Decimals",  # one while a request or a file is read,
+    "ExchangeDecimals",  # as is this;
     "_EveryTagRefused",  # one in a process;
     "_Months",  # as is this;
     "_InPieces",  # one while a snapshot is read;
