@@ -1,4 +1,4 @@
-# `make demo` runs the demo, `make test` all tests. Each target creates the virtual environment if it is missing.
+# `make demo` runs the demo, `make test` the quick tests. Each target creates the virtual environment if it is missing.
 
 BIN := .venv/bin
 BENCH := all --against stock
@@ -10,17 +10,28 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test lint types docs docs-serve bench simulate remedies chaos fuzz-api mutants compiled interpreted \
-	test-compiled test-interpreted format lock clean
+.PHONY: demo test test-system test-campaigns test-long lint types docs docs-serve bench simulate remedies chaos fuzz-api \
+	mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
 	$(BIN)/raftbook demo
 
-# Set for two cores: tests with node processes mostly wait.
+# The three tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
+PYTEST := $(BIN)/python -m pytest --dist loadgroup
 test: .venv/collected
-	$(BIN)/python -m pytest --numprocesses 5 --dist loadgroup --no-loadscope-reorder
+	$(PYTEST) --numprocesses 2 -m quick
 
-# pytest compiles the tests when it first sees them. Without this step, each of its five processes would do so.
+test-system: .venv/collected
+	$(PYTEST) --numprocesses 3 -m system
+
+test-campaigns: .venv/collected
+	$(PYTEST) --numprocesses 2 -m campaign
+
+# The random tests try ten times as much, and Hypothesis draws new examples.
+test-long: .venv/collected
+	RAFTBOOK_TEST_LONG=1 $(PYTEST) --numprocesses 2 -m "not system"
+
+# pytest compiles the tests when it first sees them. Without this step, each of its processes would do so.
 .venv/collected: .venv/ready
 	$(BIN)/python -m pytest --collect-only --quiet --quiet > $@.log || { cat $@.log; exit 1; }
 	@touch $@
@@ -77,15 +88,12 @@ compiled: .venv/ready interpreted
 interpreted:
 	rm -f *.so raftbook/*.so raftbook/*/*.so
 
-# Runs all tests compiled. Some of them then do more, since they take less time.
 test-compiled: compiled
 	$(MAKE) test
 
-# Runs as plain Python the tests of the engine and its formats, and all tests that cannot run compiled.
-NEED_SOURCES = $(shell grep -rlE --include='test_*.py' --exclude-dir=engine 'replaces_names|skip_if_(compiled|machine_code)' tests)
+# Runs as plain Python the quick tests of the engine, and all tests that cannot run compiled.
 test-interpreted: .venv/collected interpreted
-	$(BIN)/python -m pytest --numprocesses 2 --dist loadgroup \
-		$(sort tests/engine tests/intake tests/member tests/test_json_format.py tests/test_report_text.py $(NEED_SOURCES))
+	$(PYTEST) --numprocesses 2 -m "quick or interpreted" -k "engine or interpreted"
 
 format: .venv/ready
 	$(BIN)/ruff check --fix .

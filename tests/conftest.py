@@ -1,4 +1,4 @@
-"""What every test may use: where the real order flow is, how Hypothesis runs, and the option `--rewrite`."""
+"""What all tests share: their tiers, how Hypothesis runs, where the real order flow is, and the option `--rewrite`."""
 
 from __future__ import annotations
 
@@ -11,15 +11,21 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from cli import local_cluster
-from tests.support.compiled import in_full_if_compiled
+from raftbook.engine import is_compiled
+from tests.support.effort import IS_LONG, tries
+from tests.support.prepared_processes import prepare_histories
+from tests.tiers import tier_of
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 
-# A shared or busy machine makes single examples slow without making them wrong. In CI this keeps Hypothesis' own
-# profile, which draws the same examples on every run.
-examples = in_full_if_compiled(100, 40)
+# A busy machine makes single examples slow without making them wrong. Only a long run draws new examples each time.
 settings.register_profile(
-    "raftbook", settings.default, deadline=None, max_examples=examples, suppress_health_check=[HealthCheck.too_slow]
+    "raftbook",
+    deadline=None,
+    derandomize=not IS_LONG,
+    max_examples=tries(30),
+    print_blob=True,
+    suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("raftbook")
 
@@ -27,6 +33,8 @@ settings.load_profile("raftbook")
 MOST_WORKERS = 8
 worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
 local_cluster.LISTENING_PORTS = local_cluster.LISTENING_PORTS[int(worker) % MOST_WORKERS :: MOST_WORKERS]
+
+prepare_histories()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -38,10 +46,30 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
-@pytest.hookimpl(trylast=True)
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Tests with node processes begin first, since they take the longest. At the end, no core is idle."""
-    items.sort(key=lambda item: item.get_closest_marker("system") is None)
+    """Marks each test with its tier, before `-m` selects."""
+    for item in items:
+        item.add_marker(tier_of(item))
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if _needs_sources(item):
+        pytest.skip("it replaces or traces Python code; run `make interpreted` first")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    """`make test` is the same on every machine, so a quick test that skips has failed."""
+    report = yield
+    if report.skipped and not hasattr(report, "wasxfail") and tier_of(item) == "quick" and not _needs_sources(item):
+        report.outcome = "failed"
+        report.longrepr = f"{report.longrepr[2]}. A quick test may not skip: mark it `system`."
+    return report
+
+
+def _needs_sources(item: pytest.Item) -> bool:
+    return is_compiled() and item.get_closest_marker("interpreted") is not None
 
 
 def pytest_collection_finish() -> None:

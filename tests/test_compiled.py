@@ -1,6 +1,6 @@
 """The compiled engine: what is compiled, and that it is the same engine.
 
-`make test-compiled` compiles it, and runs this and all other tests against what it made.
+After `make compiled`, this and all other tests run against what it made.
 """
 
 from __future__ import annotations
@@ -62,7 +62,8 @@ def test_no_generator_is_meant_to_be_lazy(source):
     assert lazy == [], "write a function with yield, or a list"
 
 
-@pytest.mark.skipif(not is_compiled(), reason="nothing is compiled here: `make test-compiled` does it first")
+@pytest.mark.skipif(not is_compiled(), reason="nothing is compiled here: run `make compiled` first")
+@pytest.mark.system
 def test_the_compiled_engine_and_the_interpreted_one_come_to_the_same_digests():
     reports = [
         subprocess.run(

@@ -24,7 +24,6 @@ from raftbook.vocabulary import (
 from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder, ReplaceOrder, Tick
 from raftbook.vocabulary.events import Rejection, Trade
 from raftbook.vocabulary.types import EventKind, Number, OrderType, Reason, Side, TimeInForce
-from tests.support.compiled import replaces_names
 from tests.support.strategies import raw_runs, timestamps
 
 ACME = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
@@ -263,7 +262,7 @@ def test_a_snapshot_with_voters_that_are_none_is_refused(change):
         StateMachine.from_snapshot(encode_snapshot(change(decode_snapshot(machine.to_snapshot()))))
 
 
-@replaces_names
+@pytest.mark.interpreted
 def test_at_least_the_configured_number_of_digests_is_kept(monkeypatch):
     monkeypatch.setattr(module, "DIGESTS_KEPT", 10)
     machine, digests = StateMachine(), {}

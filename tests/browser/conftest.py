@@ -41,18 +41,20 @@ INSTRUMENTS: Final = (
 ASSETS: Final = (AddAsset("COIN", 8), AddAsset("USD", 6))
 DEPOSITS: Final = (Deposit("owner", "USD", Number(1000, 0), "1"), Deposit("seller", "COIN", Number(50, 0), "2"))
 
-expect.set_options(timeout=20_000)  # Milliseconds; the machine may be busy with other tests.
+PATIENCE_MS: Final = 60_000
+expect.set_options(timeout=PATIENCE_MS)
 
 LOST_NODE: Final = re.compile(
     r"WebSocket connection to .* failed|ERR_CONNECTION_(REFUSED|RESET)|ERR_EMPTY_RESPONSE|ERR_SOCKET_NOT_CONNECTED"
 )
 """What the browser itself says of a node that is gone. The page cannot keep it from saying so."""
+SLOW_NODE: Final = "WebSocket is closed before the connection is established"
+"""The page has given up on a connection, which may happen in any test on a busy machine."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if FOLDER in item.path.parents:
-            item.add_marker(pytest.mark.system)
             # Two groups at once, each with a chromium: the tests of one share the cluster, the others start their own.
             item.add_marker(pytest.mark.xdist_group("page" if "cluster" in item.fixturenames else "other pages"))
             item.add_marker(pytest.mark.asyncio(loop_scope="session"), append=False)
@@ -97,7 +99,7 @@ class Pages:
         context = await self._browser.new_context(
             viewport={"width": size[0], "height": size[1]}, color_scheme=theme, reduced_motion="reduce"
         )
-        context.set_default_timeout(20_000)
+        context.set_default_timeout(PATIENCE_MS)
         self._contexts.append(context)
         page = await context.new_page()
         page.on("console", self._note)
@@ -109,7 +111,7 @@ class Pages:
         return page
 
     def _note(self, message: ConsoleMessage) -> None:
-        lost = self.may_lose_nodes and LOST_NODE.search(message.text)
+        lost = SLOW_NODE in message.text or (self.may_lose_nodes and LOST_NODE.search(message.text))
         if message.type in ("error", "warning") and not lost:
             self.complaints.append(f"{message.type}: {message.text} ({message.location})")
 
@@ -124,10 +126,15 @@ async def pages(cluster: SystemCluster, browser: Browser) -> AsyncIterator[Pages
     pages = Pages(cluster, browser)
     yield pages
     await pages.close()
+    # A test that fails may leave the cluster in pieces, and the next one needs it whole.
+    cluster.heal()
+    if down := [node_id for node_id in cluster.node_ids if not cluster.is_running(node_id)]:
+        cluster.start(*down)
+        await cluster.wait_for_rest()
     assert pages.complaints == []
 
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def http() -> AsyncIterator[httpx.AsyncClient]:
-    async with httpx.AsyncClient(timeout=10) as client:
+    async with httpx.AsyncClient(timeout=60) as client:
         yield client

@@ -10,6 +10,7 @@ from playwright.async_api import expect
 
 from raftbook.node.config import LimitsConfig, SecurityConfig
 from raftbook.security.certificates import LEAF_DAYS
+from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_page import enter
 from tests.support.certificates import make_certificates
 from tests.support.nginx import behind_nginx
@@ -36,7 +37,7 @@ async def test_the_page_trades_through_the_proxy_and_outlives_the_node_behind_it
             cluster.start()
             await cluster.wait_for_leader(deadline_s=60)
             context = await browser.new_context(ignore_https_errors=True)
-            context.set_default_timeout(20_000)
+            context.set_default_timeout(PATIENCE_MS)
             try:
                 page = await context.new_page()
                 complaints: list[str] = []

@@ -16,7 +16,7 @@ from raftbook.node.config import LimitsConfig, SecurityConfig
 from raftbook.security.signing import ApiKey, derive_public_key, format_key
 from raftbook.vocabulary.commands import CreateKey
 from raftbook.vocabulary.types import Role
-from tests.browser.conftest import ASSETS, INSTRUMENTS
+from tests.browser.conftest import ASSETS, INSTRUMENTS, PATIENCE_MS
 from tests.browser.test_page import enter
 from tests.support.prepared_processes import PreparedCluster
 
@@ -158,7 +158,7 @@ async def test_with_a_key_the_page_goes_on_when_its_node_dies_or_restarts(tmp_pa
     """A signature is for one start of one node, so the page has to ask each time who answers."""
     async with guarded_cluster(tmp_path, 3) as cluster:
         context = await browser.new_context()
-        context.set_default_timeout(20_000)
+        context.set_default_timeout(PATIENCE_MS)
         try:
             page = await context.new_page()
             connection = page.locator("#connection")

@@ -145,7 +145,6 @@ def test_an_attack_that_leads_to_something_else_is_not_measured():
 NEEDS_ETCD = pytest.mark.skipif(shutil.which("etcd") is None, reason="needs etcd: apt-get install etcd-server")
 
 
-@pytest.mark.system
 @pytest.mark.parametrize("system", ["raftbook", "stock", pytest.param("etcd", marks=NEEDS_ETCD)])
 async def test_orders_through_raftbook_stock_and_etcd(bench, system):
     """Each way of sending orders once; the others differ from these in their numbers."""
@@ -173,7 +172,6 @@ async def test_orders_through_raftbook_stock_and_etcd(bench, system):
             assert figures["not_taken_percent"] == 0
 
 
-@pytest.mark.system
 async def test_recovery(bench):
     measured = figures_of(await recovery.measure_recovery(bench))
     assert list(measured) == list(recovery.STEPS)
@@ -185,7 +183,6 @@ async def test_recovery(bench):
     assert measured["catching up by snapshot"]["connections_lost"] == 0
 
 
-@pytest.mark.system
 async def test_subscribers_get_every_update(bench):
     [figures] = figures_of(await feed.measure_feed(bench)).values()
     assert figures["subscribers"] == figures["subscribers_without_a_gap"] == bench.subscribers
@@ -193,7 +190,6 @@ async def test_subscribers_get_every_update(bench):
     assert figures["commit_to_delivery_p50_ms"] >= 0
 
 
-@pytest.mark.system
 async def test_one_shard_and_two(bench, monkeypatch):
     monkeypatch.setattr(shards, "TURNS", 1)
     measured = figures_of(await shards.measure_shards(bench))
@@ -202,7 +198,6 @@ async def test_one_shard_and_two(bench, monkeypatch):
         assert ("gateway_cpu_us_per_order" in figures) == way.has_gateway
 
 
-@pytest.mark.system
 async def test_every_large_request_has_a_neighbour(bench):
     measured = figures_of(await neighbours.measure_neighbours(bench))
     assert list(measured) == list(neighbours.large_requests(0))
@@ -211,7 +206,6 @@ async def test_every_large_request_has_a_neighbour(bench):
         assert figures["refused"] == 0
 
 
-@pytest.mark.system
 async def test_the_same_orders_over_v1_and_over_binances_api(bench, monkeypatch):
     monkeypatch.setattr(binance, "TURNS", 1)
     measured = figures_of(await binance.measure_binance(bench))
@@ -331,7 +325,6 @@ async def test_the_history_has_every_trade(bench):
         assert database.execute("SELECT last_trade_id FROM state").fetchone() == (1_500,)
 
 
-@pytest.mark.system
 def test_a_run_that_is_ended_ends_its_nodes(tmp_path):
     process = start("cluster", "--seconds", "60", "--data-dir", str(tmp_path))
     deadline = time.monotonic() + 60

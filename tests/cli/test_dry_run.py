@@ -14,6 +14,7 @@ from raftbook.gateway import make_app
 from raftbook.json_format import command_from_fields
 from tests.support.direct_service import START_TIME, DirectService
 from tests.support.money import MONEY
+from tests.tiers import seeds
 
 SPEC = {"op": "add_instrument", "symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0}
 NOW = START_TIME + 10**12
@@ -160,7 +161,7 @@ class TestWhatItSays:
         assert not any("order_id" in part or "taker_order_id" in part for part in told)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(6, quick=1))
 async def test_what_it_says_is_what_then_happens(client, seed):
     """Random flow by three accounts, without what others cannot see: each command is tried out, then submitted."""
     random_source = random.Random(seed)

@@ -267,6 +267,7 @@ async def test_a_wrong_clock_is_told(tmp_path):
     assert "the clock of this machine is 3,600 s behind the cluster's" in await refusal(service, Wish(tmp_path))
 
 
+@pytest.mark.system
 async def test_when_the_disk_has_filled_up_meanwhile_the_command_can_be_repeated(tmp_path, monkeypatch):
     service = make_service()
     limits = msgspec.structs.replace(service.config.limits, storage_reserve_bytes=1 << 20)
@@ -289,6 +290,7 @@ async def test_when_the_disk_has_filled_up_meanwhile_the_command_can_be_repeated
             assert load_config(node.config_file, {}).node("n4").joins
 
 
+@pytest.mark.system
 async def test_a_full_disk_is_told(tmp_path):
     with small_file_system(tmp_path / "disk", 8 << 20):
         fill(tmp_path / "disk", 3 << 20)

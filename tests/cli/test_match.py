@@ -414,6 +414,7 @@ class TestLineReader:
         assert "longer than" in read[1].fault
 
 
+@pytest.mark.system
 class TestAsAProcess:
     COMMAND = (sys.executable, "-m", "cli", "match", "--instrument", ACME)
 

@@ -166,6 +166,7 @@ async def test_it_leaves_a_node_that_is_cut_off_and_marks_old_prices_where_every
             assert rows(top, "#markets"), "the last prices are still to be seen"
 
 
+@pytest.mark.system
 async def test_its_keys():
     async with two_nodes() as nodes, RaftbookClient(nodes.second) as client:
         await client.add_instrument(OMEGA)

@@ -88,6 +88,7 @@ class TestHelp:
         assert next_step in result.stderr
 
 
+@pytest.mark.system
 class TestModules:
     """What makes a command start at once, counted in modules: seconds depend on the machine."""
 

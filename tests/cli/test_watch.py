@@ -153,6 +153,7 @@ class TestWithoutFollowing:
         assert await watched(client, trades_feed, from_sequence=10_000, follow=False) == []
 
 
+@pytest.mark.system
 class TestTheCommand:
     def run(self, *arguments, **variables):
         return CliRunner().invoke(app, ["watch", *arguments], env=variables)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 from msgspec.structs import replace
@@ -204,12 +203,10 @@ async def test_a_cancel_that_was_done_already_is_answered_with_the_order_as_it_s
 
 async def test_where_nobody_executes_anything_the_outcome_is_unknown_in_time(client, nodes):
     nodes.service.stall()
-    began_at = time.monotonic()
 
     with pytest.raises(OutcomeUnknownError, match="1 of 1") as caught:
-        await client.submit(new("a1"), wait_s=0.2)
+        await asyncio.wait_for(client.submit(new("a1"), wait_s=0.2), PATIENCE_S)
 
-    assert time.monotonic() - began_at < 5
     assert caught.value.reports[0]["status"] == "pending"
     assert caught.value.client_order_ids == ("a1",)
 

@@ -113,6 +113,7 @@ def test_the_types_of_documents_are_up_to_date():
     assert checked.returncode == 0, checked.stderr
 
 
+@pytest.mark.system
 def test_commands_in_a_pipeline_a_session_and_by_hand(served):
     with raftbook.connect(served.first) as client:
 

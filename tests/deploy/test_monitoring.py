@@ -163,6 +163,7 @@ def test_containers_come_back_after_a_reboot_of_their_host():
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze (Debian: systemd)")
+@pytest.mark.system
 def test_systemd_has_no_objection_to_the_unit(tmp_path):
     unit = (DEPLOY / "raftbook@.service").read_text()
     (tmp_path / "raftbook@.service").write_text(unit.replace("/opt/raftbook/bin/raftbook", "/bin/true"))

@@ -8,11 +8,11 @@ import re
 import sys
 from pathlib import Path
 
+import pytest
 from websockets.asyncio.client import connect
 
 import raftbook
 from raftbook.gateway import make_app
-from tests.support.compiled import skip_if_compiled
 from tests.support.server import serve
 from tests.support.single_node import single_node
 
@@ -50,9 +50,9 @@ async def files_passed(stream, number):
     return passed
 
 
+@pytest.mark.interpreted
 async def test_the_path_of_an_order_is_the_documented_one(tmp_path):
     """Some files run from time to time, and so perhaps while an order is on its way. Not every order meets them."""
-    skip_if_compiled()
     instrument = {"op": "add_instrument", "symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0}
     async with (
         asyncio.timeout(60),

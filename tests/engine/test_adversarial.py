@@ -35,7 +35,7 @@ from raftbook.engine import (
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_PERCENT
 from raftbook_bench.attacks import FLAT, GROWING, INSTRUMENT, Attack, Ground
 from raftbook_bench.measurement import SYMBOL
-from tests.support.compiled import skip_if_compiled
+from tests.support.effort import tries
 
 COUNTED_FOLDERS = tuple(str(Path(package.__file__).parent) for package in (raftbook.engine, sortedcontainers))
 
@@ -49,7 +49,6 @@ CONSTANT = 1.05
 
 def lines_executed(work) -> int:
     """How many lines `work` executes in the counted folders; a loop's line counts each time."""
-    skip_if_compiled()
     count = 0
 
     def trace(frame, event, _argument):
@@ -90,6 +89,8 @@ def name_of(attack_of_size):
 
 
 @pytest.mark.parametrize("attack_of_size", GROWING, ids=name_of)
+@pytest.mark.interpreted
+@pytest.mark.campaign
 def test_twice_the_size_costs_no_more_than_twice_as_much(attack_of_size):
     small, large = cost_of(attack_of_size(SIZE)), cost_of(attack_of_size(2 * SIZE))
     assert small > SIZE / 2, "the attack does something for each"
@@ -97,6 +98,7 @@ def test_twice_the_size_costs_no_more_than_twice_as_much(attack_of_size):
 
 
 @pytest.mark.parametrize("attack_of_size", FLAT, ids=name_of)
+@pytest.mark.interpreted
 def test_what_only_waits_costs_nothing(attack_of_size):
     small, large = cost_of(attack_of_size(SIZE)), cost_of(attack_of_size(2 * SIZE))
     assert large <= CONSTANT * small
@@ -143,6 +145,7 @@ def limit_order(client_order_id, side, price, quantity):
 
 
 @pytest.mark.parametrize("exchange_of_size", [one_of_everything, many_instruments])
+@pytest.mark.interpreted
 def test_twice_the_state_costs_twice_as_much_to_save_and_to_restore(exchange_of_size):
     costs = []
     for size in (SIZE // 2, SIZE):
@@ -213,7 +216,7 @@ class TestSixtyFourBits:
         assert accepted.order.expire_time == MAX_INTEGER
 
     @given(data=st.data())
-    @settings(max_examples=80)
+    @settings(max_examples=tries(40))
     def test_whatever_stands_at_the_edge_is_answered(self, data):
         edge = st.sampled_from(EDGES)
         number = edge.map(partial(Number, decimals=0))

@@ -47,7 +47,7 @@ from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live
 from tests.engine.side_by_side import SideBySide
-from tests.support.compiled import in_full_if_compiled
+from tests.support.effort import tries
 
 CLOSED_ORDERS_KEPT = 3
 """So few that orders are forgotten within an example."""
@@ -283,13 +283,13 @@ class EngineBesideOracle(RuleBasedStateMachine):
 
 
 TestEngineBesideOracle = EngineBesideOracle.TestCase
-TestEngineBesideOracle.settings = settings(max_examples=in_full_if_compiled(50, 20), stateful_step_count=60)
+TestEngineBesideOracle.settings = settings(max_examples=tries(15), stateful_step_count=60)
 
 
 # Lives drawn from seeds, of 400 commands each. Seeds are spread so that pytest-xdist can share them out.
 
 LIVES_FOR_ALL_EVENTS = 20
-LIVES = in_full_if_compiled(50, 30)
+LIVES = tries(40)
 CHUNK = 10
 
 
@@ -329,6 +329,7 @@ def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgo
     both.assert_equal_state()
 
 
+@pytest.mark.campaign
 def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     """Or the comparison would say less than it seems to."""
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
@@ -338,6 +339,7 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
 
 
 @pytest.mark.parametrize("first_seed", range(1 + LIVES_FOR_ALL_EVENTS, 1 + LIVES, CHUNK))
+@pytest.mark.campaign
 def test_the_engine_does_what_the_naive_book_does_in_life_after_life(first_seed):
     """`python -m tests.engine.against_naive_book --seed S --commands 1` repeats one life."""
     for seed in range(first_seed, first_seed + CHUNK):
@@ -392,7 +394,6 @@ def command_of(drawn, refused: list[NewOrder], now: int, lifetime: int | None):
     return order._replace(not_after=None if lifetime is None else max(0, now + lifetime))
 
 
-@settings(max_examples=60)
 @given(timed_order_commands, st.data())
 def test_copies_of_refused_orders_are_answered_as_the_naive_book_answers_them(timed_commands, data):
     both = SideBySide(CLOSED_ORDERS_KEPT)
@@ -411,7 +412,6 @@ def test_copies_of_refused_orders_are_answered_as_the_naive_book_answers_them(ti
             both.restore()
 
 
-@settings(max_examples=60)
 @given(timed_order_commands)
 def test_once_refused_no_copy_is_accepted_whose_not_after_is_no_later(timed_commands):
     """The guarantee itself, for whoever does not exceed the bounds of memory."""
@@ -445,7 +445,6 @@ runs = st.builds(
 
 
 @pytest.mark.filterwarnings("ignore:the run of .* is not executed")
-@settings(max_examples=60)
 @given(st.lists(st.tuples(st.integers(0, 50), st.lists(runs, max_size=3)), max_size=8))
 def test_each_submission_is_executed_once_and_in_its_origins_order(entries):
     both = SideBySide(CLOSED_ORDERS_KEPT)

@@ -74,6 +74,7 @@ def test_the_digests_are_those_that_are_kept(request):
 @pytest.mark.parametrize(
     ("hash_seed", "options"), [("0", []), ("1", []), ("4294967295", ["-O"])], ids=["seed-0", "seed-1", "optimized"]
 )
+@pytest.mark.system
 def test_under_another_hash_seed_they_are_the_same(hash_seed, options):
     done = subprocess.run(
         [sys.executable, *options, "-m", "tests.engine.determinism"],

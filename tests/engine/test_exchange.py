@@ -30,7 +30,6 @@ from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 if TYPE_CHECKING:
     from raftbook.vocabulary.events import OrderState
 from tests.engine.exchanges import exchange_with, limit, trading_exchange
-from tests.support.compiled import replaces_names
 
 
 def executions_of(*commands):
@@ -165,7 +164,7 @@ class TestMemory:
 
 
 class TestReads:
-    @replaces_names
+    @pytest.mark.interpreted
     def test_a_page_of_orders_costs_no_more_states_than_it_has(self, monkeypatch):
         exchange = trading_exchange()
         everything = exchange.orders(open_only=False)

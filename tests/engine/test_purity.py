@@ -110,6 +110,7 @@ print(digest.hexdigest())
 """
 
 
+@pytest.mark.system
 def test_one_log_gives_one_digest_under_every_hash_seed():
     digests = [
         subprocess.run(

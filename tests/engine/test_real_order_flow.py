@@ -20,7 +20,6 @@ from raftbook.engine import (
     Run,
     Trade,
 )
-from tests.support.compiled import in_full_if_compiled
 from tests.support.recorded_flow import INSTRUMENT, RecordedCommand, read_recorded_flow
 
 if TYPE_CHECKING:
@@ -29,8 +28,8 @@ if TYPE_CHECKING:
 FLOW = "AMZN_flow_5.csv.gz"
 BOOK = "AMZN_2012-06-21_34200000_57600000_orderbook_5.csv.gz"
 LEVELS = 5
-LAST_ROW = in_full_if_compiled(155_935, 40_000)
-"""Of the day, which has 155,935."""
+LAST_ROW = 155_935
+"""The whole day."""
 NO_ASK, NO_BID = (9_999_999_999, 0), (-9_999_999_999, 0)
 
 

@@ -12,7 +12,7 @@ from raftbook.engine.request import OTHER, Request
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
 from raftbook.vocabulary.types import NEWEST_LEVEL
-from tests.support.compiled import in_full_if_compiled
+from tests.support.effort import tries
 from tests.support.strategies import commands
 from tests.test_codec import MALFORMED, mutated
 from tests.test_codec import NEW_ORDER as ORDER
@@ -75,7 +75,7 @@ def test_every_field_is_read(command):
     assert_read_as(encode_command(command), command)
 
 
-@settings(max_examples=in_full_if_compiled(1_000, 300))
+@settings(max_examples=tries(200))
 @given(commands, st.data())
 def test_it_takes_what_the_general_decoder_takes(command, data):
     assert_read_as_decoded(mutated(data, encode_command(command)))

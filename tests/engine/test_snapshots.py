@@ -26,7 +26,6 @@ from raftbook.engine.order import Order
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.types import DAY_NS, NEWEST_LEVEL
 from tests.engine.exchanges import ACME, backed_exchange, limit, rich_exchange, trading_exchange
-from tests.support.compiled import in_full_if_compiled
 
 
 class TestSnapshot:
@@ -192,7 +191,11 @@ class TestSnapshot:
         assert Exchange.from_snapshot(exchange.to_snapshot()).to_snapshot() == exchange.to_snapshot()
 
     @pytest.mark.parametrize("exchange", [rich_exchange, backed_exchange], ids=lambda exchange: exchange.__name__)
-    @pytest.mark.parametrize("nonsense", [None, -1, 1, True, 0, 2**63, "~"][: in_full_if_compiled(7, 3)], ids=repr)
+    @pytest.mark.parametrize(
+        "nonsense",
+        [None, -1, *(pytest.param(more, marks=pytest.mark.campaign) for more in (1, True, 0, 2**63, "~"))],
+        ids=repr,
+    )
     def test_a_snapshot_with_nonsense_anywhere_is_refused_or_restores_to_what_it_says(self, exchange, nonsense):
         snapshot = exchange().to_snapshot()
         refusals = 0

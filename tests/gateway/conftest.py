@@ -46,7 +46,8 @@ async def open_market(service: NodeService | DirectService) -> AsyncIterator[htt
 
 
 @pytest.fixture
-async def service(tmp_path: Path) -> AsyncIterator[NodeService]:
+async def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[NodeService]:
+    monkeypatch.setattr("raftbook.gateway.market.DAYS_TIMEOUT_S", 60.0)  # A busy machine delays the history.
     async with single_node(tmp_path, max_body_bytes=65_536, max_commands_per_request=100, reports_kept=100) as service:
         yield service
 

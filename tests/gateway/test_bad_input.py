@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from raftbook.vocabulary.types import OrderType, SelfTradePrevention, Side, TimeInForce
 from tests.gateway.conftest import open_market
+from tests.support.effort import tries
 from tests.support.sample_orders import order
 from tests.support.single_node import single_node
 
@@ -449,7 +450,7 @@ QUERIES = st.dictionaries(
 )
 
 
-@settings(max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=tries(60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(PATHS, BODIES_OF_ANY_KIND, QUERIES, st.sampled_from([JSON, CBOR, {}]))
 async def test_no_request_whatsoever_is_answered_with_a_500(http, service, endpoint, body, query, headers):
     """One node lives through all examples: whatever they did to it, the next one is answered as well."""

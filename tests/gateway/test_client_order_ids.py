@@ -23,6 +23,7 @@ from raftbook.order_files import OrderFileReader
 from raftbook.state_machine import StateMachine
 from tests.order_files.made_workbooks import workbook
 from tests.support.direct_service import DirectService
+from tests.support.effort import tries
 from tests.support.sample_orders import ACME, order
 from tests.support.strategies import client_order_ids
 
@@ -46,7 +47,7 @@ def read_file(content):
 
 
 @nasty_examples
-@settings(max_examples=50, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=tries(15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(client_order_ids)
 async def test_an_id_is_the_same_on_its_whole_way(http, service, name):
     account = next(accounts)

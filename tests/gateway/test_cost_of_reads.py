@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 import httpx
+import pytest
 
 from raftbook.binance import with_binance
 from raftbook.binance.requests import REQUESTS
@@ -20,7 +21,6 @@ from raftbook.json_format import command_from_json, dumps
 from raftbook.vocabulary.types import NEWEST_LEVEL, Role
 from tests.binance.signing import Trader
 from tests.support.api_keys import creation_of, key_of
-from tests.support.compiled import skip_if_compiled
 from tests.support.direct_history import answered
 from tests.support.direct_service import DirectService
 from tests.support.money import SPOT
@@ -180,8 +180,8 @@ async def work_of_reads(size: int) -> dict[str, Work]:
     return works
 
 
+@pytest.mark.interpreted
 async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer():
-    skip_if_compiled()
     small, large = await work_of_reads(SIZE), await work_of_reads(10 * SIZE)
     faster_than_the_market, without_the_answer = set(), set()
     for name, before in small.items():

@@ -173,6 +173,7 @@ VALUES = [
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command["op"])
+@pytest.mark.campaign
 async def test_a_field_may_be_what_its_schema_allows_and_nothing_else(document, command):
     """But for what JSON Schema cannot say: digits that do not fit 64 bits, more than 18 decimals."""
     check = OpenApiCheck(document)
@@ -213,8 +214,7 @@ async def test_the_reference_page_is_whole_and_takes_nothing_from_elsewhere(http
     assert (await http.get("/docs/nothing.js")).json()["code"] == "no_such_asset"
 
 
-@pytest.mark.system
-@pytest.mark.timeout(240)
+@pytest.mark.campaign
 def test_schemathesis_finds_nothing_at_a_real_node():
     """A short run with all checks; `make fuzz-api` makes long ones. A finding prints how to repeat it."""
     command = [sys.executable, "-m", "tests.fuzzing", "--seed", "1", "--max-examples", "4", "--no-shrink"]
@@ -224,7 +224,6 @@ def test_schemathesis_finds_nothing_at_a_real_node():
         cwd=PROJECT_FOLDER,
         capture_output=True,
         text=True,
-        timeout=220,
         check=False,
     )
 

@@ -7,8 +7,7 @@ from tests.support.sample_orders import order, sell
 OMEGA = {"symbol": "OMEGA", "price_decimals": 1, "quantity_decimals": 2, "tick_size": "0.1", "lot_size": "0.01"}
 
 
-async def test_each_market_has_its_best_prices_its_last_and_what_rests(http, monkeypatch):
-    monkeypatch.setattr("raftbook.gateway.market.DAYS_TIMEOUT_S", 60.0)  # A busy machine delays the history.
+async def test_each_market_has_its_best_prices_its_last_and_what_rests(http):
     for name, price, quantity in (("a1", "100", "5"), ("a2", "101", "3"), ("a3", "101", "2")):
         await http.post("/v1/orders", json=order(name, price=price, quantity=quantity))
     for name, price, quantity in (("b1", "101", "4"), ("b2", "103", "7")):

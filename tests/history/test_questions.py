@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import time
+import threading
 import zlib
 from datetime import datetime
 from itertools import pairwise
@@ -279,15 +279,18 @@ def test_a_checksum_is_that_of_the_items_however_they_are_packed(store, played, 
         assert (found.item_count, found.value) == (len(inside), zlib.crc32(b"".join(inside)))
 
 
-def test_a_search_under_way_holds_up_no_sync(tmp_path):
+def test_a_search_under_way_holds_up_no_sync(tmp_path, monkeypatch):
+    """A checkpoint would wait for the search, which never ends here."""
+    monkeypatch.setattr("raftbook.history.store._BUSY_MS", 3_600_000)
     store = Store(tmp_path / "history.sqlite")
     with contextlib.closing(store.connect()) as search:
         search.execute("BEGIN")
         search.execute("SELECT * FROM state").fetchone()
         store.add(1, [])
-        began_at = time.monotonic()
-        store.sync()
-        assert time.monotonic() - began_at < 0.9  # A checkpoint waits for a second, and then gives up.
+        syncing = threading.Thread(target=store.sync, daemon=True)
+        syncing.start()
+        syncing.join(60)
+        assert not syncing.is_alive()
     store.close()
 
 

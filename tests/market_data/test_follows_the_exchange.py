@@ -14,6 +14,7 @@ from raftbook.simulation.workload import OrderFlow
 from tests.engine import scripting
 from tests.engine.dense_flow import DenseFlow
 from tests.market_data.following import Folds, FollowedSession, Follower
+from tests.tiers import seeds
 
 SCRIPTS = sorted((Path(scripting.__file__).parent / "scripts").glob("*.txt"))
 
@@ -64,6 +65,7 @@ def dense_life(seed: int) -> Counter[object]:
     return live(dense_entries(flow, exchange, DENSE_COMMANDS), exchange, numbers)
 
 
+@pytest.mark.campaign
 def test_dense_flow_of_every_kind_of_order_goes_wherever_a_fold_could_go_wrong():
     seen = sum(map(dense_life, range(DENSE_LIVES)), start=Counter())
     needed = [
@@ -100,7 +102,7 @@ def realistic_entries(seed: int, count: int, step_ns: int = 50_000_000):
         commands = tuple(islice(flow, numbers.choice((0, 1, 1, 1, 1, 5))))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3, quick=1))
 def test_realistic_flow_of_every_kind_of_order(seed):
     seen = live(realistic_entries(seed, 600), Exchange(), Random(seed))
     assert seen["begun again"]

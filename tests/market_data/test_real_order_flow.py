@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from raftbook.engine import Entry, Exchange, Run, Side
 from tests.market_data.following import Folds, assert_equal_market
-from tests.support.compiled import in_full_if_compiled
 from tests.support.recorded_flow import INSTRUMENT, read_recorded_flow
 
 if TYPE_CHECKING:
@@ -14,7 +13,7 @@ if TYPE_CHECKING:
 
 FLOW = "AMZN_flow_5.csv.gz"
 LEVELS = 5
-LAST_ROW = in_full_if_compiled(45_000, 12_000)
+LAST_ROW = 45_000
 COMMANDS_PER_WHOLE_BOOK = 2_500
 
 

@@ -109,10 +109,10 @@ async def test_bodies_under_way_are_bounded_for_one_address_and_for_all():
         assert server.figures().refused_bodies == 2
 
 
-async def test_a_body_that_nobody_reads_counts_until_its_request_is_answered():
-    waits = b"GET /v1/instruments?at_least=1&wait_s=20 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 900\r\n\r\n"
+async def test_a_body_that_says_nothing_counts_until_its_request_is_answered():
+    waits = b"GET /v1/instruments?at_least=1&wait_s=20 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n"
     async with serving(**LIMITS) as (server, address), Clients(server, address) as clients:
-        reader, _ = await clients.begin("127.0.0.2", waits + b"x" * 900, held_bytes=900)
+        reader, _ = await clients.begin("127.0.0.2", waits + b"{}".ljust(9), held_bytes=9)
         added = json.dumps(ACME).encode()
         post = POST.replace(b"/commands", b"/instruments") + b"content-length: %d\r\n\r\n" % len(added) + added
         assert await answer(await clients.connect("127.0.0.2"), post) == b"HTTP/1.1 200 OK"

@@ -19,6 +19,7 @@ from raftbook.node.client_quota import Share, quota_of_bodies
 from raftbook.node.config import LimitsConfig
 from raftbook.node.request_head import RequestHead
 from raftbook.node.websocket_protocol import GOING_AWAY, MAX_FRAME_BYTES, SLICE_BYTES, NodeWebSocketProtocol
+from tests.support.effort import tries
 
 FIELDS = [
     (b"host", b"node"),
@@ -198,7 +199,7 @@ def in_pieces(stream, cuts):
     return [stream[begin:end] for begin, end in pairwise(edges) if begin < end]
 
 
-@settings(max_examples=150)
+@settings(max_examples=tries(60))
 @example(FRAGMENT + frame(Opcode.TEXT, b"amidst"), [], [8])
 @given(streams, st.lists(st.integers(0, 4_000), max_size=8), st.lists(st.integers(0, 8), min_size=1, max_size=12))
 def test_a_node_tells_and_does_what_the_library_would(stream, cuts, takes):

@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import sqlite3
+import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
@@ -35,6 +36,11 @@ if TYPE_CHECKING:
 FILLS = Find("fills", 1000)
 
 
+@pytest.fixture(autouse=True)
+def started_from_nothing(monkeypatch):
+    monkeypatch.setattr("raftbook.node.history_keeper.subprocess", subprocess)
+
+
 async def trade(service: NodeService, first: int, count: int) -> None:
     """So many trades, each in an entry of its own."""
     for number in range(first, first + count):
@@ -43,7 +49,7 @@ async def trade(service: NodeService, first: int, count: int) -> None:
 
 
 async def fills(service: NodeService) -> Page:
-    return await service.history.ask(FILLS, Page, timeout_s=10)
+    return await service.history.ask(FILLS, Page, timeout_s=60)
 
 
 @contextlib.asynccontextmanager

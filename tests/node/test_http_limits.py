@@ -130,6 +130,7 @@ async def test_a_client_that_takes_its_answer_too_slowly_is_cut_off():
             await until(lambda: server.server_state.connections)
             await until(lambda: not server.server_state.connections)
             asking.cancel()
+            await asyncio.wait([asking])  # Or it unregisters the next socket that gets the same number.
         assert await is_alive(address)
 
 

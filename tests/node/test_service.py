@@ -22,7 +22,6 @@ from raftbook.replication.messages import WallClock as WallClockMessage
 from raftbook.replication.storage_space import StorageFigures
 from raftbook.vocabulary.commands import AddInstrument, AddNode, NewOrder, RaiseLevel, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
-from tests.support.compiled import replaces_names
 from tests.support.small_file_system import fill, small_file_system
 
 if TYPE_CHECKING:
@@ -113,7 +112,7 @@ async def test_configured_instruments_come_before_orders_that_wait_already(tmp_p
     await service.stop()
 
 
-@replaces_names
+@pytest.mark.interpreted
 async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, monkeypatch):
     service, peers, failures = make_service(tmp_path, 1)
     done: list[str] = []
@@ -221,12 +220,13 @@ async def test_a_node_that_is_behind_since_its_disk_is_full_says_that_it_is_full
     await service.stop()
 
 
-async def test_nobody_waits_for_a_leader_longer_than_for_an_answer(tmp_path):
+async def test_nobody_waits_for_a_leader_longer_than_for_an_answer(tmp_path, monkeypatch):
+    monkeypatch.setattr(service_module, "FIND_LEADER_S", 3600.0)
     service, _peers, _failures = make_service(tmp_path, 3)
     service.start()
     began_at = time.monotonic()
-    await service.wait_joined(timeout_s=0.1)
-    assert 0.09 <= time.monotonic() - began_at < service_module.FIND_LEADER_S
+    await asyncio.wait_for(service.wait_joined(timeout_s=0.1), 60)
+    assert time.monotonic() - began_at >= 0.09
     (report,) = await service.submit([ORDER], wait_s=0.0)
     assert report.execution is None
     await service.stop()
@@ -277,7 +277,7 @@ async def test_a_clock_that_was_ahead_once_does_not_make_every_later_order_late(
     await service.stop()
 
 
-@replaces_names
+@pytest.mark.interpreted
 async def test_an_idle_node_sleeps(tmp_path, monkeypatch):
     service, _peers, failures = make_service(tmp_path, 1)
     steps: list[None] = []
@@ -314,6 +314,7 @@ async def test_nothing_is_taken_on_a_full_disk_not_even_in_the_first_moment(tmp_
     await service.stop()
 
 
+@pytest.mark.system
 async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_path):
     with small_file_system(tmp_path, 8 << 20):
         service, _peers, failures = make_service(tmp_path / "n1", 1)

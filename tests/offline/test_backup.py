@@ -190,6 +190,7 @@ def test_until_the_end_it_counts_as_unfinished(node, target, monkeypatch):
 
 
 @pytest.mark.parametrize("has_history", [True, False])
+@pytest.mark.system
 def test_a_full_disk_is_named(node, tmp_path, has_history):
     if not has_history:
         (node.folder / HISTORY_PATH).unlink()

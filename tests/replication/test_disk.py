@@ -175,6 +175,7 @@ def write_entries(log, first, last):
     log.mark_durable(batch)
 
 
+@pytest.mark.system
 def test_an_append_that_finds_no_room_leaves_the_file_as_it_was(small_disk):
     small_disk.create("log")
     small_disk.append("log", b"before")
@@ -187,6 +188,7 @@ def test_an_append_that_finds_no_room_leaves_the_file_as_it_was(small_disk):
     assert small_disk.read("log") == b"before and after"
 
 
+@pytest.mark.system
 def test_on_a_full_disk_the_reserve_gives_up_what_an_append_needs(small_disk):
     small_disk.reserve(3 * MIB)
     assert small_disk.reserve_bytes() == 3 * MIB
@@ -207,6 +209,7 @@ def test_on_a_full_disk_the_reserve_gives_up_what_an_append_needs(small_disk):
     assert small_disk.reserve_bytes() == 0
 
 
+@pytest.mark.system
 def test_the_reserve_is_taken_back_when_there_is_room_and_found_again_by_the_next_process(small_disk):
     small_disk.reserve(2 * MIB)
     small_disk.create("log")
@@ -233,6 +236,7 @@ def test_a_copied_reserve_that_is_nothing_but_a_hole_counts_for_nothing(tmp_path
 
 
 @pytest.mark.parametrize("lacking", [errno.EOPNOTSUPP, errno.EINVAL])
+@pytest.mark.system
 def test_where_room_cannot_be_allocated_it_is_written(small_disk, monkeypatch, lacking):
     def refuse(_descriptor, _offset, _size_bytes):
         raise OSError(lacking, os.strerror(lacking))
@@ -253,6 +257,7 @@ def test_neither_lock_nor_reserve_are_files_of_the_node(disk):
     assert disk.names() == []
 
 
+@pytest.mark.system
 def test_a_log_goes_on_from_the_reserve_and_opens_again_on_the_full_disk(small_disk):
     """What is on its way when the disk fills up is written; so are votes. Everything can be read afterwards."""
     identity = Identity("local-3", "n1")

@@ -16,6 +16,7 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 from tests.replication.test_raft_node import Recorder
+from tests.tiers import seeds
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -157,7 +158,7 @@ class TestHandOver:
             assert cluster.leaders == [new]
 
     @pytest.mark.parametrize("member_count", [2, 3, 5])
-    @pytest.mark.parametrize("seed", range(4))
+    @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_under_load_nothing_is_lost_and_the_gap_is_short(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             cluster.settle()
@@ -181,8 +182,8 @@ class TestHandOver:
             assert third is not second
             load.end()
 
-    @pytest.mark.parametrize("member_count", [3, 5])
-    @pytest.mark.parametrize("seed", range(2))
+    @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
+    @pytest.mark.parametrize("seed", seeds(2, quick=1))
     def test_a_rolling_restart_of_all_nodes_leaves_no_gap(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             cluster.settle()
@@ -348,7 +349,7 @@ class TestInVain:
 
     @pytest.mark.parametrize("member_count", [3, 5])
     @pytest.mark.parametrize("loses_power", [False, True])
-    @pytest.mark.parametrize("seed", range(3))
+    @pytest.mark.parametrize("seed", seeds(3, quick=1))
     def test_a_successor_that_dies_when_it_is_asked_costs_no_order(self, seed, loses_power, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             leader = cluster.settle()
@@ -376,7 +377,7 @@ class TestInVain:
             load.end()
 
     @pytest.mark.parametrize("at", [VoteRequest, VoteReply])
-    @pytest.mark.parametrize("seed", range(3))
+    @pytest.mark.parametrize("seed", seeds(3, quick=1))
     def test_a_successor_that_dies_as_a_candidate_costs_one_election(self, seed, at):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
@@ -397,7 +398,7 @@ class TestInVain:
             successor.start()
             load.end()
 
-    @pytest.mark.parametrize("seed", range(3))
+    @pytest.mark.parametrize("seed", seeds(3, quick=1))
     def test_a_successor_that_is_cut_off_is_given_up_and_disturbs_nobody_for_long(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
@@ -421,7 +422,7 @@ class TestInVain:
             cluster.wait(lambda: bool(cluster.leaders), timeout_s=1.5)
             load.end()
 
-    @pytest.mark.parametrize("seed", range(3))
+    @pytest.mark.parametrize("seed", seeds(3, quick=1))
     def test_a_leader_that_is_cut_off_while_it_hands_over_loses_nothing(self, seed):
         with make_cluster(seed, member_count=5) as cluster:
             leader = cluster.settle()

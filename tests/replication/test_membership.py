@@ -25,7 +25,7 @@ from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.invariants import InvariantError, Invariants
 from raftbook.vocabulary.cbor import encode_item
 from tests.replication.test_raft_node import Recorder
-from tests.support.compiled import replaces_names
+from tests.tiers import seeds
 
 if TYPE_CHECKING:
     from raftbook.replication.messages import Message
@@ -274,7 +274,7 @@ class TestObservers:
 
 
 class TestVoters:
-    @pytest.mark.parametrize("seed", range(6))
+    @pytest.mark.parametrize("seed", seeds(6, quick=1))
     def test_from_one_to_five_and_back_under_load(self, seed):
         with make_cluster(seed, member_count=1) as cluster:
             cluster.settle()
@@ -346,8 +346,9 @@ class TestVoters:
             cluster.network.message_filter = None
             assert cluster.wait_for_leader() is newest
 
-    @pytest.mark.parametrize("crash_ms", range(0, 400, 21))
-    def test_whenever_nodes_fail_and_write_snapshots_the_list_is_kept(self, crash_ms):
+    @pytest.mark.parametrize("seed", seeds(20, quick=4))
+    def test_whenever_nodes_fail_and_write_snapshots_the_list_is_kept(self, seed):
+        crash_ms = 21 * seed
         with make_cluster(crash_ms, retain_entries=0, snapshot_entries=3) as cluster:
             cluster.settle()
             cluster.add_node()
@@ -418,7 +419,7 @@ class TestTwoLeadersInTurn:
             assert voters_of(cluster) == {ids("12345")}
 
     @pytest.mark.parametrize("seed", range(3))
-    @replaces_names
+    @pytest.mark.interpreted
     def test_otherwise_committed_entries_are_lost(self, seed, monkeypatch):
         def has_committed_the_list(node: RaftNode) -> bool:
             return node.leads and node.commit_index >= node._journal.newest_list.index

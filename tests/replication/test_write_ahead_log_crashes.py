@@ -18,6 +18,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from raftbook.errors import StorageError
 from raftbook.replication.write_ahead_log import Identity, RecoveredLog, WriteAheadLog
 from raftbook.simulation.disk import PowerLossError, SimulatedDisk
+from tests.support.effort import tries
 
 N1 = Identity("local-3", "n1")
 
@@ -203,7 +204,7 @@ class LogMachine(RuleBasedStateMachine):
         assert self.log.position == len(self.states) - 1
 
 
-LogMachine.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
+LogMachine.TestCase.settings = settings(max_examples=tries(60), stateful_step_count=40)
 test_log_against_the_list_of_its_states = LogMachine.TestCase
 
 

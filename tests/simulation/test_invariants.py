@@ -14,7 +14,6 @@ from raftbook.vocabulary.commands import AddAsset, CancelOrder, Deposit, RaiseLe
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number
 from tests.engine.exchanges import limit
 from tests.simulation.markets import acme_cluster, execute
-from tests.support.compiled import replaces_names
 
 _read_journal = Journal.__init__
 
@@ -177,7 +176,7 @@ def test_a_lie_is_seen(cluster, lie, seen):
         cluster.checks.finished()
 
 
-@replaces_names
+@pytest.mark.interpreted
 def test_a_fault_that_all_engines_share_is_seen_by_the_naive_one(cluster, monkeypatch):
     monkeypatch.setattr(matching, "_can_fill", lambda *_: True)
     execute(cluster, cluster.running[0], limit("alice", "fok", Side.BUY, 100, 9, TimeInForce.FOK))
@@ -186,7 +185,7 @@ def test_a_fault_that_all_engines_share_is_seen_by_the_naive_one(cluster, monkey
         cluster.checks.finished()
 
 
-@replaces_names
+@pytest.mark.interpreted
 def test_levels_that_do_not_follow_their_orders_are_seen(cluster, monkeypatch):
     remove = PriceLevel.remove
 
@@ -203,7 +202,7 @@ def test_levels_that_do_not_follow_their_orders_are_seen(cluster, monkeypatch):
         cluster.checks.finished()
 
 
-@replaces_names
+@pytest.mark.interpreted
 def test_a_member_that_changes_a_command_is_found_out(monkeypatch):
     def without_own_time(command, not_after=None):
         return encode_command(command._replace(not_after=None), not_after)

@@ -1,7 +1,6 @@
 """Random lives of a cluster (raftbook.simulation.life), each checked all along and to its end.
 
-In the first 50 seeds every kind of fault, crash point and halt comes. `make test-compiled` lives them all;
-RAFTBOOK_SIMULATION_SEEDS sets another number, and `raftbook simulate` runs longer campaigns.
+In the first 50 seeds every kind of fault, crash point and halt comes. `raftbook simulate` runs more.
 """
 
 from __future__ import annotations
@@ -16,15 +15,14 @@ import pytest
 
 from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.life import live
-from tests.support.compiled import in_full_if_compiled
+from tests.support.effort import tries
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
-SEED_COUNT = int(os.environ.get("RAFTBOOK_SIMULATION_SEEDS") or in_full_if_compiled(50, 20))
+SEED_COUNT = tries(50)
 BLOCK = 10
 STEPS = 32
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("first", range(1, SEED_COUNT + 1, BLOCK))
 def test_whatever_happens_the_promise_holds(first):
     outcomes = [live(seed, steps=STEPS) for seed in range(first, min(first + BLOCK, SEED_COUNT + 1))]
@@ -37,7 +35,6 @@ def test_whatever_happens_the_promise_holds(first):
         assert events[name] > 0, f"{name}: {events}"
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("first", range(1, SEED_COUNT + 1, BLOCK))
 def test_whatever_the_operator_does_nothing_is_lost_in_silence(first):
     outcomes = [live_with_accidents(seed) for seed in range(first, min(first + BLOCK, SEED_COUNT + 1))]
@@ -46,6 +43,7 @@ def test_whatever_the_operator_does_nothing_is_lost_in_silence(first):
     assert halts["wrong_cluster"] > 0, "no two clusters have met"
 
 
+@pytest.mark.quick
 def test_one_seed_is_one_story():
     assert live_with_accidents(7) == live_with_accidents(7)
     assert live(7, steps=STEPS) == live(7, steps=STEPS)

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import inspect
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+import hatch_build
 import raftbook.simulation
 from raftbook.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, shows, without
-from tests.support.compiled import in_full_if_compiled, skip_if_machine_code
 
 DESIGN = Path(raftbook.simulation.__file__).with_name("DESIGN.md")
+COMPILED = hatch_build.sources(Path(hatch_build.__file__).parent)
 
 
 def seeds_of_the_table() -> dict[str, int]:
@@ -23,25 +25,26 @@ def seeds_of_the_table() -> dict[str, int]:
 SEEDS = seeds_of_the_table()
 
 
+@pytest.mark.quick
 def test_the_table_has_a_seed_for_every_remedy():
     assert SEEDS.keys() == {remedy.name for remedy in REMEDIES}
 
 
-@pytest.mark.timeout(300)
-@pytest.mark.parametrize("remedy", REMEDIES, ids=lambda remedy: remedy.name)
+def case_of(remedy):
+    """A name in a compiled module cannot be replaced."""
+    modules = [inspect.getmodule(one.owner).__name__ for one in (remedy, remedy.besides) if one is not None]
+    is_in_compiled = any(f"{module.replace('.', '/')}.py" in COMPILED for module in modules)
+    return pytest.param(remedy, id=remedy.name, marks=pytest.mark.interpreted if is_in_compiled else ())
+
+
+@pytest.mark.parametrize("remedy", [case_of(remedy) for remedy in REMEDIES])
 def test_without_it_that_seed_breaks_the_promise(remedy):
-    switched_off = remedy
-    while switched_off is not None:
-        skip_if_machine_code(switched_off.owner)
-        switched_off = switched_off.besides
     assert shows(remedy, SEEDS[remedy.name]) is not None
 
 
-@pytest.mark.timeout(300)
-def test_with_it_none_of_those_seeds_does():
-    lives = list(dict.fromkeys((remedy.life, SEEDS[remedy.name]) for remedy in REMEDIES))
-    for life, seed in in_full_if_compiled(lives, (lives[0], lives[-1])):
-        life(seed, steps=REMEDY_STEPS)
+@pytest.mark.parametrize(("life", "seed"), list(dict.fromkeys((one.life, SEEDS[one.name]) for one in REMEDIES)))
+def test_with_it_none_of_those_seeds_does(life, seed):
+    life(seed, steps=REMEDY_STEPS)
 
 
 def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_afterwards():

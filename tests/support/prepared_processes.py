@@ -2,7 +2,7 @@
 
 The tests start hundreds of nodes and commands, and half a second of a processor each would go into imports. What runs
 then is what `python -m cli` runs, in a process, a session and an environment of its own. That it starts from nothing as
-well is seen where a test takes the word of a user: the demonstration, the documentation, refused starts.
+well is seen where a test takes the word of a user: the demonstration and the documentation.
 """
 
 from __future__ import annotations
@@ -13,10 +13,12 @@ import multiprocessing.connection
 import os
 import runpy
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import threading
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -40,7 +42,7 @@ _IMPORTED = [
     ),
     *("cli.simulate", "cli.watch", "cli.bench", "cli.demo.command", "cli.top.command", "cli.errors"),
     *("raftbook.node.runner", "raftbook.client.client", "raftbook.client.verification", "uvloop"),
-    *("anyio._backends._asyncio", "httpcore", "websockets.asyncio.client"),
+    *("anyio._backends._asyncio", "httpcore", "websockets.asyncio.client", __name__),
 ]
 _FIRST_DESCRIPTOR = 3
 """After the standard ones."""
@@ -91,22 +93,11 @@ class ForkedHistory:
         os.waitpid(self.pid, 0)
 
 
-class PreparedProcess:
+class _Fork:
     """What the tests use of subprocess.Popen; any thread may ask."""
 
-    def __init__(
-        self,
-        arguments: list[str],
-        *,
-        folder: Path,
-        environment: dict[str, str],
-        stdin: Path,
-        stdout: Path,
-        stderr: Path,
-    ) -> None:
-        self._arguments = arguments
-        streams = (str(stdin), str(stdout), str(stderr))
-        self._process = _CONTEXT.Process(target=_run, args=(arguments, str(folder), environment, *streams))
+    def __init__(self, target: Callable[..., None], *arguments: object) -> None:
+        self._process = _CONTEXT.Process(target=target, args=arguments)
         self._process.start()
         self._lock = threading.Lock()
         self.pid = self._process.pid
@@ -123,7 +114,7 @@ class PreparedProcess:
         multiprocessing.connection.wait([self._process.sentinel], timeout)
         code = self.poll()
         if code is None:
-            raise subprocess.TimeoutExpired(self._arguments, timeout)
+            raise subprocess.TimeoutExpired(f"process {self.pid}", timeout)
         return code
 
     def send_signal(self, number: int) -> None:
@@ -136,6 +127,40 @@ class PreparedProcess:
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
+
+
+class PreparedProcess(_Fork):
+    def __init__(
+        self,
+        arguments: list[str],
+        *,
+        folder: Path,
+        environment: dict[str, str],
+        stdin: Path,
+        stdout: Path,
+        stderr: Path,
+    ) -> None:
+        super().__init__(_run, arguments, str(folder), environment, str(stdin), str(stdout), str(stderr))
+
+
+class PreparedHistory(_Fork):
+    """The history's process of a node that runs inside a test."""
+
+    def __init__(self, command: tuple[str, ...], *, pass_fds: tuple[int], **_: object) -> None:
+        with socket.socket(fileno=os.dup(pass_fds[0])) as connection:
+            super().__init__(_run_history, connection, command[-2], Path.cwd())
+
+
+def _run_history(connection: socket.socket, settings: str, folder: Path) -> None:
+    os.chdir(folder)
+    history_process._NICENESS = 0  # Beside busy tests, it would hardly get a processor.
+    sys.argv = ["history", str(connection.detach()), settings, str(os.getppid())]
+    history_process.main()
+
+
+def prepare_histories() -> None:
+    """From now on, nodes inside this process fork their histories. test_history_keeper.py has real starts."""
+    history_keeper.subprocess = SimpleNamespace(Popen=PreparedHistory, DEVNULL=None)
 
 
 def run_prepared(

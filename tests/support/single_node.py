@@ -60,7 +60,7 @@ async def single_node(data_dir: Path, *, keep_days: int = 0, **limits: int) -> A
     await transport.start()
     service.start()
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while not _is_open(service):  # noqa: ASYNC110 (no event tells it)
                 await asyncio.sleep(0.002)
         yield service

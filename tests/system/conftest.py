@@ -13,13 +13,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 LOG_TAIL_LINES = 30
-FOLDER = Path(__file__).resolve().parent
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if FOLDER in item.path.parents:
-            item.add_marker(pytest.mark.system)
 
 
 @pytest.fixture

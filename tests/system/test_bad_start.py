@@ -16,7 +16,7 @@ import pytest
 from cli.local_cluster import free_ports
 from tests.system.clients import Clients
 from tests.system.log_checks import check_against_logs
-from tests.system.raftbook_command import command_of, environment
+from tests.system.raftbook_command import command_of, environment, raftbook
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 if TYPE_CHECKING:
@@ -108,17 +108,20 @@ def refused_start(
 ) -> str:
     """The sentence with which `raftbook node start` refuses, having changed nothing in `folder`."""
     found = contents(folder)
-    process = subprocess.run(
-        command_of("node", command, *arguments),
-        cwd=folder,
-        env={**environment(), **variables},
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=DEADLINE_S,
-        check=False,
-        preexec_fn=before,
-    )
+    if before is None and not variables:
+        process = raftbook("node", command, *arguments, folder=folder)
+    else:  # These take effect only in a program that starts from nothing.
+        process = subprocess.run(
+            command_of("node", command, *arguments),
+            cwd=folder,
+            env={**environment(), **variables},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=DEADLINE_S,
+            check=False,
+            preexec_fn=before,
+        )
     assert process.returncode == 1, f"exit code {process.returncode}: {process.stderr}"
     assert process.stdout == ""
     lines = process.stderr.splitlines()

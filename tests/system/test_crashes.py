@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from tests.system.clients import Clients, new_order, wait_for
 from tests.system.log_checks import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
 
+@pytest.mark.quick
 async def test_a_follower_the_leader_and_all_nodes_are_killed_or_paused_and_come_back(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()

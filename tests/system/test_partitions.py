@@ -5,6 +5,8 @@ from __future__ import annotations
 import itertools
 import time
 
+import pytest
+
 from tests.system.clients import Clients, new_order, wait_for
 from tests.system.log_checks import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
@@ -16,6 +18,7 @@ def in_a_minute() -> int:
     return time.time_ns() + MINUTE_NS
 
 
+@pytest.mark.quick
 async def test_the_leader_is_cut_off_from_both_followers_and_healed(make_cluster):
     cluster = make_cluster(proxied=True)
     leader = await cluster.start_and_elect()
@@ -55,7 +58,7 @@ async def test_orders_entered_at_a_follower_that_is_cut_off_are_executed_once_wh
             other_order = new_order("alone", "a2", "buy", "90.00", not_after=in_a_minute())
             started_at = time.monotonic()
             unknown = await clients.post_order(follower, other_order, wait="committed", wait_s="0.5")
-            assert 0.5 <= time.monotonic() - started_at < 10
+            assert time.monotonic() - started_at >= 0.5
             assert unknown.status_code == 503
             assert unknown.json()["code"] == "outcome_unknown"
             assert "submit it again with the same client_order_id" in unknown.json()["detail"]

@@ -8,7 +8,9 @@ import { toJson } from "./format.js";
 import { nameOf, streamUrl } from "./nodes.js";
 import { Observable } from "./observable.js";
 
+/** It doubles with each round in which no node answered, so that a slow link gets through in the end. */
 const CONNECT_TIMEOUT_MS = 3_000;
+const LONGEST_CONNECT_TIMEOUT_MS = 12_000;
 const PING_INTERVAL_MS = 2_000;
 /** After this long without a message or an answer to a ping, the page leaves its node. */
 const SILENCE_LIMIT_MS = 5_000;
@@ -139,7 +141,8 @@ export class Stream {
     const node = this.#nodes.current;
     const socket = new WebSocket(streamUrl(node));
     this.#socket = socket;
-    const overdue = setTimeout(() => socket === this.#socket && this.#lost("did not answer in time"), CONNECT_TIMEOUT_MS);
+    const timeoutMs = Math.min(LONGEST_CONNECT_TIMEOUT_MS, CONNECT_TIMEOUT_MS * 2 ** this.#failedRounds);
+    const overdue = setTimeout(() => socket === this.#socket && this.#lost("did not answer in time"), timeoutMs);
     socket.onopen = async () => {
       await this.#introduce(socket, node);
       if (socket === this.#socket) clearTimeout(overdue);
@@ -199,7 +202,7 @@ export class Stream {
     if (!stay) this.#nodes.moveOn();
     this.#attempts += 1;
     // Try each node without a pause, then wait before the next round.
-    const rounds = Math.floor(this.#attempts / this.#nodes.all.length);
+    const rounds = this.#failedRounds;
     const pause = rounds === 0 ? 0 : Math.min(LONGEST_PAUSE_MS, 150 * 2 ** rounds) * (0.5 + Math.random() / 2);
     const phase = this.state.value.phase === "connecting" && rounds === 0 ? "connecting" : "moving";
     const moving = this.state.value.phase === "moving";
@@ -211,6 +214,10 @@ export class Stream {
       latencyMs: null,
     });
     this.#retryTimer = setTimeout(() => this.#connect(), pause);
+  }
+
+  get #failedRounds() {
+    return Math.floor(this.#attempts / this.#nodes.all.length);
   }
 
   #lock(reason) {

@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from tests.binance.clients.environments import Client
 
 
-@pytest.mark.system
 @pytest.mark.parametrize(
     ("client", "options"),
     [
@@ -37,7 +36,6 @@ def test_client_trades_unchanged(client: Client, options: tuple[str, ...]):
     run(client, "tests.binance.clients", client.package, *options)
 
 
-@pytest.mark.system
 def test_a_market_maker_and_a_taker_go_on_while_leaders_are_killed():
     ccxt = next(client for client in CLIENTS if client.package == "ccxt")
     run(ccxt, "tests.binance.clients.failover", "--seconds", "24", "--kill-every", "8")

@@ -243,14 +243,14 @@ def killed_while_compacting() -> Outcome:
         os.close(report)
         _, status = os.waitpid(victim, 0)
         told = json.loads(os.read(acknowledged_count, 100))
-        node = _compacting_node(folder)
+        node = _compacting_node(folder, least_entries=10**6)  # No child of its own writes into the folder.
         run_alone(node)
         return {"killed": os.WTERMSIG(status) == signal.SIGKILL, "acknowledged": told, "kept": len(node.applied)}
 
 
-def _compacting_node(folder: str) -> StockNode:
+def _compacting_node(folder: str, *, least_entries: int = 50) -> StockNode:
     files = {"journalFile": str(Path(folder, "journal")), "fullDumpFile": str(Path(folder, "dump"))}
-    return StockNode("A", "A", logCompactionMinEntries=50, logCompactionMinTime=1e9, **files)
+    return StockNode("A", "A", logCompactionMinEntries=least_entries, logCompactionMinTime=1e9, **files)
 
 
 def _compact_and_be_killed(folder: str, report: int) -> None:

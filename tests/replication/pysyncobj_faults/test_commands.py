@@ -12,7 +12,6 @@ from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number
 from tests.replication.pysyncobj_faults.scenarios import run
 from tests.replication.test_raft_node import Recorder, make_cluster
-from tests.support.compiled import replaces_names
 
 if TYPE_CHECKING:
     from raftbook.replication.messages import Message
@@ -139,7 +138,7 @@ class TestLongReplay:
         outcome = run("stock_commands.long_replay")
         assert outcome["longest_tick_s"] > 5 * outcome["election_timeout_s"]
 
-    @replaces_names
+    @pytest.mark.interpreted
     def test_raftbook_leaves_room_for_heartbeats(self):
         with make_cluster(member_count=1, raft=RaftSettings(apply_slice_s=0.02)) as cluster:
             (node,) = cluster.nodes.values()

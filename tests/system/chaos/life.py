@@ -18,7 +18,7 @@ from tests.system.chaos.members import change_voters
 from tests.system.chaos.observer import Observer
 from tests.system.chaos.outcome import Outcome
 from tests.system.chaos.watching import watching
-from tests.system.clients import POLL_S, Clients, new_order
+from tests.system.clients import POLL_S, Clients, new_order, wait_for
 from tests.system.log_checks import ReplayedLog, check_against_logs
 
 if TYPE_CHECKING:
@@ -94,6 +94,7 @@ async def _live(
                         await chaos.run(schedule)
                         chaos.heal()
                     outcome.liveness_s = await live_again(cluster, clients)
+                    await wait_for(lambda: observer.observations, "a status of a node")
                 gap_began, outcome.longest_gap_s = _longest_gap(clients, began, time.monotonic())
                 chaos.tell(f"no answer for {outcome.longest_gap_s:.2f} s, the longest gap", at=gap_began)
                 if sabotage is not None:

@@ -1,0 +1,12 @@
+"""How much a random test tries. `make test-long` sets RAFTBOOK_TEST_LONG."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+IS_LONG: Final = bool(os.environ.get("RAFTBOOK_TEST_LONG"))
+
+
+def tries(usual: int) -> int:
+    return 10 * usual if IS_LONG else usual
