@@ -83,8 +83,9 @@ def submit_file(file: str, *, access: Access, output: OutputFormat | None, batch
             if bulk.counts:
                 tell(bulk.summary())
             _save(lost_answers)
-        if not bulk.counts and from_line > 1:
-            tell(f"nothing was submitted: there are no orders from line {from_line} on")
+        if not bulk.counts:
+            where = f"from line {from_line} on" if from_line > 1 else f"in {name}"
+            tell(f"nothing was submitted: there are no orders {where}")
     if bulk.counts["accepted"] < bulk.counts.total():
         raise typer.Exit(ExitCode.FAILED)
 

@@ -18,6 +18,7 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from cli.errors import BROKEN_PIPE_EXIT_CODE, ExitCode, WrongUsageError, option_of, sentence_of, tell
 from cli.output import write_in_any_locale
+from cli.repeated_options import Command
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 
 
@@ -160,6 +161,8 @@ class RootGroup(Group):
     def _load(self, name: str) -> Any:
         panel, place = PLACES[name]
         application = getattr(import_module(place.module), place.application)
+        for info in application.registered_commands:
+            info.cls = Command
         holder = typer.Typer(rich_markup_mode=self.rich_markup_mode)
         if place.is_group:
             holder.add_typer(application, name=name, cls=Group)

@@ -12,6 +12,7 @@ from raftbook.json_format.decimals import Decimals, Pair
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
+    from raftbook.client.documents import Instrument
 
 _AnswerT = TypeVar("_AnswerT")
 
@@ -26,7 +27,12 @@ class NodeDecimals(Decimals):
         return self._instruments
 
     def _of_instrument(self, symbol: str) -> Pair | None:
-        return self._instruments.get(symbol)
+        found = self._instruments.get(symbol)
+        return None if found is None else (found["price_decimals"], found["quantity_decimals"])
+
+    def _quote_asset(self, symbol: str) -> str | None:
+        found = self._instruments.get(symbol)
+        return None if found is None else found.get("quote_asset")
 
     def _of_asset(self, asset: str) -> int | None:
         return self._assets.get(asset)
@@ -40,12 +46,13 @@ class NodeDecimals(Decimals):
             except (ProblemError, ValueError):  # The order may be in the same file, or its name may be wrong.
                 return None
 
-        return self._ask(ask) if len(set(self._instruments.values())) > 1 else None
+        kinds = {(self._of_instrument(symbol), self._quote_asset(symbol)) for symbol in self._instruments}
+        return self._ask(ask) if len(kinds) > 1 else next(iter(self._instruments), None)
 
     @cached_property
-    def _instruments(self) -> dict[str, Pair]:
+    def _instruments(self) -> dict[str, Instrument]:
         listed = self._ask(lambda client: client.instruments())
-        return {one["symbol"]: (one["price_decimals"], one["quantity_decimals"]) for one in listed}
+        return {one["symbol"]: one for one in listed}
 
     @cached_property
     def _assets(self) -> dict[str, int]:

@@ -156,10 +156,14 @@ async def of_account(client: RaftbookClient, account: str | None, read: Awaitabl
     return rows
 
 
-async def warn_of_account(client: RaftbookClient, account: str | None) -> None:
+async def warn_of_account(client: RaftbookClient, account: str | None) -> bool:
+    """Returns whether it has warned that the account is not known."""
     if account is not None:
         with suppress(RaftbookError):  # A gateway to shards cannot tell. The empty answer is still true.
-            tell_warning(await client.account(account))
+            found = await client.account(account)
+            tell_warning(found)
+            return "warning" in found
+    return False
 
 
 async def unknown_symbol(client: RaftbookClient, symbol: str) -> str | None:

@@ -105,12 +105,15 @@ def export(
     if what == "trades" and account is not None:
         raise WrongUsageError("trades are of two accounts; use --what fills with --account")
 
+    chosen = format_of(file, Format(file_format) if file_format else None)
+    is_unknown_account = False
     with (
-        exporter_for(file, format_of(file, Format(file_format) if file_format else None), what) as write,
+        exporter_for(file, chosen, what, may_replace=lambda: not is_unknown_account) as write,
         progress_bar(f"exporting {what}", None) as advance,
     ):
 
         async def write_all(client: Any) -> tuple[int, int]:
+            nonlocal is_unknown_account
             rows = complete_from = 0
             pages = client.history(what, account=account, symbol=symbol, from_time=from_time, to_time=to_time)
             async for page in pages:
@@ -121,7 +124,7 @@ def export(
                     write(row)
                     advance()
             if not rows:
-                await warn_of_account(client, account)
+                is_unknown_account = await warn_of_account(client, account)
             return rows, complete_from
 
         rows, complete_from = talk(access, write_all)

@@ -6,6 +6,7 @@ Excel and LibreOffice read a cell as a number, a date or a formula if it looks l
 
 from __future__ import annotations
 
+import filecmp
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -14,7 +15,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import IO, Any, Final, Literal, Union, get_args, get_origin
 
-from cli.errors import WrongUsageError
+from cli.errors import WrongUsageError, tell
 from cli.tables import TIME_FIELDS, Json
 
 ORDER_COLUMNS: Final = (
@@ -141,7 +142,7 @@ _OTHER_ENDINGS: Final = frozenset(
 
 
 def format_of(path: Path, wanted: Format | None) -> Format:
-    """The format that the name and --format agree on. Raises WrongUsageError. Pure."""
+    """The format of the name and --format. Between csv and jsonl, --format wins. Raises WrongUsageError."""
     ending = path.suffix.lower()
     if (ending, wanted) == (".json", Format.JSONL):  # Many programs give JSON lines this name.
         return Format.JSONL
@@ -151,12 +152,15 @@ def format_of(path: Path, wanted: Format | None) -> Format:
         )
     named = _ENDINGS.get(ending)
     if wanted is not None and named not in (None, wanted):
-        raise WrongUsageError(f"the name {path} says {named}, but --format says {wanted}; change one of them")
+        conflict = f"the name {path} says {named}, but --format says {wanted}"
+        if Format.PARQUET in (named, wanted):
+            raise WrongUsageError(f"{conflict}; change one of them")
+        tell(f"warning: {conflict}; the file gets {wanted}")
     return wanted or named or Format.CSV
 
 
 @contextmanager
-def _replaced_at_the_end(path: Path) -> Iterator[Path]:
+def _replaced_at_the_end(path: Path, may_replace: Callable[[], bool]) -> Iterator[Path]:
     """Yields where to write. The file at `path` appears, or replaces the old one, only when it is complete."""
     if path.exists() and not path.is_file():  # A pipe or a device.
         yield path
@@ -167,21 +171,27 @@ def _replaced_at_the_end(path: Path) -> Iterator[Path]:
         if old.exists():
             new.touch(old.stat().st_mode)
         yield new
+        if not may_replace() and old.exists() and old.stat().st_size and not filecmp.cmp(old, new, shallow=False):
+            raise WrongUsageError(
+                f"there is nothing to export, so {path} was kept as it is; correct the account, or delete the file"
+            )
         new.replace(old)
     finally:
         new.unlink(missing_ok=True)
 
 
 @contextmanager
-def exporter_for(path: Path, file_format: Format, what: str) -> Iterator[Callable[[Json], object]]:
-    """Yields a function that writes one document."""
+def exporter_for(
+    path: Path, file_format: Format, what: str, may_replace: Callable[[], bool] = lambda: True
+) -> Iterator[Callable[[Json], object]]:
+    """Yields a function that writes one document. At the end, `may_replace` says whether old contents may be lost."""
     if path == STANDARD_OUTPUT:
         if file_format is Format.PARQUET:
             raise WrongUsageError("parquet needs a file: raftbook history export fills.parquet --format parquet")
         yield _lines(sys.stdout, file_format, what)
         return
     try:
-        with _replaced_at_the_end(path) as written:
+        with _replaced_at_the_end(path, may_replace) as written:
             if file_format is Format.PARQUET:
                 yield from _parquet(written, what)
             else:

@@ -78,7 +78,7 @@ def submit_and_report(
 
 
 def with_plain_numbers(fields: Json, access: Access) -> dict[str, Any]:
-    """Asks a node what a number such as `1,500` means, if the fields have one."""
+    """Asks a node what a number such as `1,500` means, and whether a currency sign fits, if the fields have one."""
     from cli.decimals import NodeDecimals
 
     return {**fields, **NodeDecimals(access).decided(fields)}

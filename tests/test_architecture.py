@@ -158,6 +158,7 @@ PURE_STANDARD_LIBRARY = {
     "hashlib",
     "io",
     "itertools",
+    "json",  # msgspec cannot show the repeated names of an object.
     "math",
     "operator",
     "re",

@@ -27,8 +27,9 @@ from raftbook.json_format import (
     fields_from_json,
     value_of_field,
 )
-from raftbook.json_format.commands import Source, json_from_fields
+from raftbook.json_format.commands import MAX_COMMAND_JSON_BYTES, Source, json_from_fields
 from raftbook.json_format.decimals import Decimals, ExchangeDecimals
+from raftbook.json_format.repeated_fields import repeated_field
 from raftbook.node.config import LimitsConfig
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
@@ -134,7 +135,13 @@ async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
         return b"{}"
     is_cbor = body_media_type(request) == CBOR
     body = await read_body(request, limits.max_body_bytes)
-    return json_from_cbor(fields_from_cbor(body)) if is_cbor else body
+    if is_cbor:
+        return json_from_cbor(fields_from_cbor(body))
+    # Entering and replacing orders must be fast, and this check reads the body again.
+    is_order = request.method != "DELETE" and request.scope["path"].startswith("/v1/orders")
+    if not is_order and len(body) <= MAX_COMMAND_JSON_BYTES and (fault := repeated_field(body)):
+        raise InvalidCommandError(fault)
+    return body
 
 
 async def has_no_fields(request: Request, max_body_bytes: int) -> bool:

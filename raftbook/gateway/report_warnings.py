@@ -6,7 +6,7 @@ and its report gets a `warning`. Warnings come from the state of this node, and 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import chain, islice
 from string import ascii_letters, digits
@@ -102,6 +102,22 @@ def _slips(name: str) -> Iterator[str]:
             yield from (head + character + tail, head + character + tail[1:])
 
 
+class _Spellings:
+    """Finds names that differ only in upper and lower case. Making it is O(names), so a request makes it once."""
+
+    def __init__(self, kind: str, names: Iterable[str]) -> None:
+        self._kind = kind
+        self._names: dict[str, list[str]] = {}
+        for name in names:
+            self._names.setdefault(name.lower(), []).append(name)
+
+    def warning(self, name: str) -> str | None:
+        other = next((other for other in self._names.get(name.lower(), ()) if other != name), None)
+        if other is None:
+            return None
+        return f"the {self._kind} {other} exists too; case matters in names, so {name} is a separate {self._kind}"
+
+
 class ReportWarnings:
     """The warnings for the commands of one request."""
 
@@ -138,14 +154,25 @@ class ReportWarnings:
     def _of_accepted(self, command: Command, accounts: KnownAccounts) -> str | None:
         if isinstance(command, _FUNDING):
             return self._of_receivers[_receiver(command)]
-        if isinstance(command, AddAsset):
-            return warning_of_asset(command.asset, command.decimals)
         warnings = []
+        if isinstance(command, AddAsset):
+            warnings.append(self._assets.warning(command.asset))
+            warnings.append(warning_of_asset(command.asset, command.decimals))
+        if isinstance(command, AddInstrument):
+            warnings.append(self._instruments.warning(command.symbol))
         if isinstance(command, _ABOUT_AN_ACCOUNT) and command.account is not None:
             warnings.append(accounts.warning(command.account))
         if isinstance(command, AddInstrument | SetFees):
             warnings.append(self._of_fees(command.symbol, getattr(command, "account", None)))
         return "\n".join(filter(None, warnings)) or None
+
+    @cached_property
+    def _assets(self) -> _Spellings:
+        return _Spellings("asset", self._service.state.exchange.assets)
+
+    @cached_property
+    def _instruments(self) -> _Spellings:
+        return _Spellings("instrument", self._service.state.exchange.instruments)
 
     def _of_fees(self, symbol: str, account: str | None) -> str | None:
         exchange = self._service.state.exchange

@@ -86,8 +86,7 @@ def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> by
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
     own = respelled(fields, may_add_op=op is None)
-    if decimals is not None:
-        own.update(decided_fields(own, decimals))
+    own.update(decided_fields(own, decimals or Decimals()))
     return None if own == fields else _encoder.encode(own)
 
 

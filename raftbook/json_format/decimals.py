@@ -1,14 +1,16 @@
-"""The decimals of instruments and assets decide what a number such as `1,500` means in a command."""
+"""The decimals of instruments and assets decide what a number such as `1,500` means in a command.
+
+Their assets decide whether a currency sign fits.
+"""
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from raftbook.json_format.currency_signs import split_signs, without_signs
 from raftbook.json_format.fields import DEFAULT_ACCOUNT
-from raftbook.json_format.spellings import is_money_as_quantity
 from raftbook.json_format.typed_numbers import doubt_about, read_number
 
 if TYPE_CHECKING:
@@ -17,34 +19,64 @@ if TYPE_CHECKING:
 Pair: TypeAlias = tuple[int, int]
 """The decimals of prices and of quantities."""
 
-_AMOUNTS: Final = ("price", "quantity", "size", "spend", "notional", "amount", "credit_limit")
+_MONEY: Final = ("price", "tick_size", "spend", "notional", "amount", "credit_limit")
+"""How the names of the fields end that may have a currency sign."""
+_AMOUNTS: Final = (*_MONEY, "quantity", "size")
 """How the names of the fields end whose decimals an instrument or an asset fixes."""
 
 
-class Decimals(ABC):
-    """What an exchange knows. It is asked only about numbers with two readings. None means that it does not know."""
+class Decimals:
+    """What an exchange knows. It is asked only about numbers with two readings or a sign.
 
-    @abstractmethod
-    def _symbols(self) -> Iterable[str]: ...
+    None means that it does not know. This base class knows no exchange.
+    """
 
-    @abstractmethod
-    def _of_instrument(self, symbol: str) -> Pair | None: ...
+    def _symbols(self) -> Iterable[str]:
+        return ()
 
-    @abstractmethod
-    def _of_asset(self, asset: str) -> int | None: ...
+    def _of_instrument(self, _symbol: str, /) -> Pair | None:
+        return None
 
-    @abstractmethod
-    def _symbol_of_order(self, account: str, name: int | str) -> str | None:
-        """`name` is the order id or the client order id."""
+    def _of_asset(self, _asset: str, /) -> int | None:
+        return None
+
+    def _quote_asset(self, _symbol: str, /) -> str | None:
+        return None
+
+    def _symbol_of_order(self, _account: str, _name: int | str, /) -> str | None:
+        """The name is the order id or the client order id."""
+        return None
 
     def decided(self, command: Mapping[str, object]) -> dict[str, str]:
-        """The fields of a command that have a comma with two readings, each as `read_number` returns it."""
-        return {
-            field: read_number(value, decimals=self._of_field(field, command))
-            for field, value in command.items()
-            if field.endswith(_AMOUNTS) and isinstance(value, str) and "," in value
-            if doubt_about(value) and not is_money_as_quantity(field, value)
-        }
+        """The fields of a command that have a currency sign or a comma with two readings, as plain as they can be.
+
+        Raises InvalidCommandError if a sign does not fit the asset.
+        """
+        found = {}
+        for field, value in command.items():
+            if not (isinstance(value, str) and field.endswith(_AMOUNTS)):
+                continue
+            if split_signs(value)[0]:
+                if not field.endswith(_MONEY):
+                    continue
+                found[field] = without_signs(field, value, self._asset_of(command))
+            if "," in value and doubt_about(value):
+                found[field] = read_number(value, decimals=self._of_field(field, command))
+        return found
+
+    def _asset_of(self, command: Mapping[str, object]) -> str | None:
+        """What the money in this command counts."""
+        asset = command.get("asset") or command.get("quote_asset")
+        if isinstance(asset, str):
+            return asset
+        symbol = self._symbol_of(command)
+        return None if symbol is None else self._quote_asset(symbol)
+
+    def _symbol_of(self, command: Mapping[str, object]) -> str | None:
+        symbol, name = command.get("symbol"), command.get("order_id") or command.get("client_order_id")
+        if symbol is None and isinstance(name, int | str):  # A replace need not name its symbol.
+            return self._symbol_of_order(str(command.get("account") or DEFAULT_ACCOUNT), name)
+        return None if symbol is None else str(symbol)
 
     def _of_field(self, field: str, command: Mapping[str, object]) -> int | None:
         if field in ("amount", "credit_limit"):
@@ -62,10 +94,8 @@ class Decimals(ABC):
         price, quantity = command.get("price_decimals"), command.get("quantity_decimals")
         if isinstance(price, int) and isinstance(quantity, int):
             return price, quantity
-        symbol, name = command.get("symbol"), command.get("order_id") or command.get("client_order_id")
-        if symbol is None and isinstance(name, int | str):  # A replace need not name its symbol.
-            symbol = self._symbol_of_order(str(command.get("account") or DEFAULT_ACCOUNT), name)
-        return self._widest if symbol is None else self._of_instrument(str(symbol))
+        symbol = self._symbol_of(command)
+        return self._widest if symbol is None else self._of_instrument(symbol)
 
     @cached_property
     def _widest(self) -> Pair | None:
@@ -91,6 +121,11 @@ class ExchangeDecimals(Decimals):
     def _of_asset(self, asset: str) -> int | None:
         found = self._exchange.assets.get(asset)
         return None if found is None else found.decimals
+
+    def _quote_asset(self, symbol: str) -> str | None:
+        book = self._exchange.books.get(symbol)
+        settlement = None if book is None else book.listing.settlement
+        return None if settlement is None else settlement.quote_asset
 
     def _symbol_of_order(self, account: str, name: int | str) -> str | None:
         exchange = self._exchange

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from raftbook.json_format.currency_signs import split_signs
 from raftbook.json_format.iso_times import parse_time
 from raftbook.json_format.typed_numbers import CURRENCY_SIGNS, read_number, shown_mark
 
@@ -84,9 +85,12 @@ def is_money_as_quantity(field: str, text: str) -> bool:
 
 @lru_cache(4096)
 def value_of(field: str, text: str, mark: str = "") -> str:
-    """The value that raftbook has for `text`, or `text` itself if it is not known. For `mark`, see `read_number`."""
+    """The value that raftbook has for `text`, or `text` itself if it is not known. For `mark`, see `read_number`.
+
+    A number keeps its currency sign, until `Decimals` has compared it with the asset.
+    """
     if field in NUMBERS:
-        return text if is_money_as_quantity(field, text) else read_number(text, mark=mark)
+        return text if is_money_as_quantity(field, text) else split_signs(text)[0] + read_number(text, mark=mark)
     return _VALUES.get(field, {}).get(_plain(text), text)
 
 

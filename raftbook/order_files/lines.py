@@ -14,6 +14,7 @@ from raftbook.json_format import fields_from_json
 from raftbook.json_format.commands import decided_fields
 from raftbook.json_format.decimals import Decimals
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, decimal_text
+from raftbook.json_format.repeated_fields import repeated_field
 
 Fields: TypeAlias = Mapping[str, object]
 """Those of one command."""
@@ -40,7 +41,8 @@ def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Li
     return Line(number, msgspec.json.encode({**defaults, **fields}))
 
 
-_MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9],[0-9]{3}")
+_MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9],[0-9]{3}|[$\\\x80-\xff]")
+"""A comma between digits, or what may be a currency sign."""
 
 
 def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
@@ -51,7 +53,10 @@ def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
         fields = fields_from_json(line.text)
     except InvalidCommandError:
         return line  # The reader of its command reports this.
-    decided = decided_fields(fields, decimals)
+    try:
+        decided = decided_fields(fields, decimals)
+    except InvalidCommandError as error:
+        return Line(line.number, None, str(error))
     return line._replace(text=msgspec.json.encode(fields | decided)) if decided else line
 
 
@@ -67,11 +72,16 @@ def price_text(units: str, decimals: int) -> str:
     return decimal_text(whole_number("price", units), decimals)
 
 
+def _without_repeats(line: Line) -> Line:
+    fault = line.text and repeated_field(line.text)
+    return Line(line.number, None, fault) if fault else line
+
+
 class JsonLines:
     """One JSON object per line, unchanged. Empty lines are skipped."""
 
     def take(self, line: Line) -> Sequence[Line]:
-        return (line,) if line.text is None or line.text.strip() else ()
+        return (_without_repeats(line),) if line.text is None or line.text.strip() else ()
 
     def finish(self) -> None:
         """Raises InvalidCommandError if there was no command at all."""
@@ -163,7 +173,7 @@ def objects_of(text: bytes) -> Iterator[Line]:
             depth -= 1
             if depth == 0:
                 end = token.end()
-                yield Line(number, text[start:end])
+                yield _without_repeats(Line(number, text[start:end]))
             elif depth < 0:
                 break
     if depth > 0:

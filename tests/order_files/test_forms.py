@@ -10,7 +10,8 @@ import pytest
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import command_from_json
-from raftbook.order_files import OrderFileReader
+from raftbook.json_format.decimals import Decimals
+from raftbook.order_files import OrderFileReader, with_decided_numbers
 from raftbook.order_files.lines import MAX_LINE_BYTES
 from tests.order_files.made_workbooks import workbook
 
@@ -27,7 +28,7 @@ def read(
     data = data.encode() if isinstance(data, str) else data
     reader = OrderFileReader(defaults, is_live=is_live)
     lines = [line for at in range(0, len(data), chunk_bytes) for line in reader.feed(data[at : at + chunk_bytes])]
-    lines += reader.finish()
+    lines = [with_decided_numbers(line, Decimals()) for line in lines + reader.finish()]
     for line in lines:
         assert line.text is not None, line
         command_from_json(line.text, generate_client_order_id=lambda: "x")
