@@ -42,11 +42,21 @@ if TYPE_CHECKING:
 STDIN: Final = "-"
 SYMBOLS_NAMED: Final = 3
 """How many unknown symbols are explained."""
+RANGES_NAMED: Final = 20
+"""How many ranges of repeated lines are named."""
 MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
 
 
-def submit_file(file: str, *, access: Access, output: OutputFormat | None, batch: str | None, from_line: int) -> None:
+def submit_file(
+    file: str,
+    *,
+    access: Access,
+    output: OutputFormat | None,
+    batch: str | None,
+    from_line: int,
+    sheet: str | None = None,
+) -> None:
     """Submits the commands in `file` ("-" is standard input) from a line on. Exits with 1 if one was refused.
 
     If the connection breaks, prints the reports that have arrived, then raises OutcomeUnknownError or another error.
@@ -58,11 +68,13 @@ def submit_file(file: str, *, access: Access, output: OutputFormat | None, batch
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
-            order_file = OrderFile(name, lines_of_file(name, descriptor, NodeDecimals(access)), rows, batch=batch or "")
+            order_file = OrderFile(
+                name, lines_of_file(name, descriptor, NodeDecimals(access), sheet), rows, batch=batch or ""
+            )
             count = order_file.count
             commands = _in_turn(order_file.commands(from_line))
         elif batch is None:
-            commands = _from_pipe(lines_of_pipe(name, descriptor, NodeDecimals(access)), from_line, lost_answers)
+            commands = _from_pipe(lines_of_pipe(name, descriptor, NodeDecimals(access), sheet), from_line, lost_answers)
         else:
             raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
         bulk = BulkSubmission(commands, _writer(output), lost_answers)
@@ -82,6 +94,8 @@ def submit_file(file: str, *, access: Access, output: OutputFormat | None, batch
         finally:
             if bulk.counts:
                 tell(bulk.summary())
+            if warning := bulk.warning_of_repeats():
+                tell(warning)
             _save(lost_answers)
         if not bulk.counts:
             where = f"from line {from_line} on" if from_line > 1 else f"in {name}"
@@ -103,6 +117,9 @@ class BulkSubmission:
         """Reports by status."""
         self._repeated = 0
         """New orders that had been entered before."""
+        self._repeated_lines: list[range] = []
+        self._has_entered = False
+        """Whether another order was entered. The whole file under new ids would then enter that one twice."""
         self._batch_helps = False
         """Whether one of them has an id made from the file. Another --batch would change that id."""
         self._unknown_symbols: dict[str, str | None] = {}
@@ -150,14 +167,36 @@ class BulkSubmission:
         noun = "command" if total == 1 else "commands"
         summary = f"{total:,} {noun} in {elapsed_s:.1f} s ({total / elapsed_s:,.0f}/s): {outcomes}"
         if self._repeated:
-            remedy = "add --batch NAME" if self._batch_helps else "give them new client order ids"
             orders = (
                 "1 order had been entered before and was"
                 if self._repeated == 1
                 else (f"{self._repeated:,} orders had been entered before and were")
             )
-            summary += f"; {orders} not entered again; to enter them again on purpose, {remedy}"
+            summary += f"; {orders} not entered again"
+            if not self._has_entered:
+                remedy = "add --batch NAME with a new name" if self._batch_helps else "give them new client order ids"
+                summary += f"; to enter them again on purpose, {remedy}"
         return "; ".join([summary, *filter(None, self._unknown_symbols.values())])
+
+    def warning_of_repeats(self) -> str:
+        """Empty unless only a part of the commands had been entered before."""
+        if not (self._repeated and self._has_entered):
+            return ""
+        named = self._repeated_lines[:RANGES_NAMED]
+        lines = ", ".join(f"{one[0]} to {one[-1]}" if len(one) > 1 else str(one[0]) for one in named)
+        if more := sum(map(len, self._repeated_lines[RANGES_NAMED:])):
+            lines += f' and {more:,} more (their reports say "duplicate")'
+        subject, these = (
+            (f"line {lines} was", "this line") if self._repeated == 1 else (f"lines {lines} were", "these lines")
+        )
+        if self._batch_helps:
+            why, how = "an equal order came before, from this file or another", "with --batch NAME, under a new name"
+        else:
+            why, how = "an order with the same client order id came before", "with new client order ids"
+        return (
+            f"warning: {subject} NOT entered, because {why}; to enter {these} anyway, submit a file with only "
+            f"{these} {how}; the whole file would enter its other orders twice"
+        )
 
     def broken_off(self, sent: int) -> OutcomeUnknownError:
         """Notes the first `sent` unanswered commands as lost. Returns the error that says how to continue."""
@@ -199,10 +238,14 @@ class BulkSubmission:
             self._answer(entry)
 
     def _note(self, command: FileCommand, report: Json) -> None:
-        if command.document["op"] == "new":
-            is_repeated = any(event.get("duplicate", False) for event in report["events"])
-            self._repeated += is_repeated
-            self._batch_helps |= is_repeated and command.client_order_id.startswith(MADE_ID_PREFIX)
+        if command.document["op"] == "new" and any(event.get("duplicate", False) for event in report["events"]):
+            self._repeated += 1
+            self._batch_helps |= command.client_order_id.startswith(MADE_ID_PREFIX)
+            follows = self._repeated_lines and self._repeated_lines[-1].stop >= command.line
+            first = self._repeated_lines.pop().start if follows else command.line
+            self._repeated_lines.append(range(first, command.line + 1))
+        elif command.document["op"] == "new":
+            self._has_entered |= report["status"] == "accepted"
         if command.order_key is not None:
             self._lost_answers.answer(command.client_order_id)
         if report.get("reason") == Reason.UNKNOWN_SYMBOL.value:

@@ -330,11 +330,13 @@ def dry_run_order(fields: Json, *, access: Access, output: OutputFormat | None) 
         raise typer.Exit(ExitCode.FAILED)
 
 
-def dry_run_file(file: str, *, access: Access, output: OutputFormat | None, from_line: int) -> None:
+def dry_run_file(
+    file: str, *, access: Access, output: OutputFormat | None, from_line: int, sheet: str | None = None
+) -> None:
     """The same for each line of `file`, which is held in memory. Each command sees the effects of those before it."""
     read: list[tuple[Line, Command | InvalidCommandError, KeptConditions]] = []
     with opened(file) as descriptor:
-        for line in lines_of_file(file, descriptor, NodeDecimals(access)):
+        for line in lines_of_file(file, descriptor, NodeDecimals(access), sheet):
             if line.number >= from_line:
                 kept = KeptConditions()
                 try:

@@ -32,6 +32,7 @@ def match(
     ),
     book: bool = options.flag("--book", "Print the book of each instrument at the end."),
     strict: bool = options.flag("--strict", "Exit with 1 if a line cannot be read."),
+    sheet: str | None = options.text("--sheet", "NAME", "The sheet to read, if the input is a workbook."),
     output: options.Output = None,
 ) -> None:
     """Runs commands from standard input through the matching engine and prints the events.
@@ -54,7 +55,9 @@ def match(
     matcher = Matcher(instrument or ())
     symbols = list(matcher.exchange.instruments)
     # Recorded order flow names no symbol.
-    reader = OrderFileReader({"symbol": symbols[0]} if len(symbols) == 1 else {}, is_live=not _is_file(sys.stdin))
+    reader = OrderFileReader(
+        {"symbol": symbols[0]} if len(symbols) == 1 else {}, is_live=not _is_file(sys.stdin), sheet=sheet
+    )
     write = _table_writer() if wants_table(output) else lambda values: write_lines(map(dumps, values))
     write(matcher.instrument_events)
     try:

@@ -4,7 +4,8 @@ Lines from a pipe are read as they arrive, so that each gets its answer at once.
 first command is sent.
 
 In a file, an order without a `client_order_id` gets one made from its fields, the number of equal orders after it, and
-the name of the batch. So the same file gives the same ids, even if lines at its beginning were removed.
+the name of the batch. So an order keeps its id when other lines of its file are corrected, added or removed. An equal
+order of another file gets the same id, since nothing tells that file from a corrected one.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import os
 from array import array
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from datetime import UTC, datetime
 from hashlib import blake2b
 from itertools import chain, count, pairwise
 from pathlib import Path
@@ -70,9 +72,11 @@ def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[li
     yield reader.finish()
 
 
-async def lines_of_pipe(name: str, descriptor: int, decimals: Decimals) -> AsyncIterator[Line]:
+async def lines_of_pipe(
+    name: str, descriptor: int, decimals: Decimals, sheet: str | None = None
+) -> AsyncIterator[Line]:
     """Like `lines_of_file`, but yields each line as it arrives. Other tasks run while it waits."""
-    reader = OrderFileReader(is_live=True)
+    reader = OrderFileReader(is_live=True, sheet=sheet, today=datetime.now(UTC).date())
     while True:
         await _readable(descriptor)
         chunk = os.read(descriptor, CHUNK_BYTES)
@@ -142,12 +146,12 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     return document
 
 
-def lines_of_file(name: str, descriptor: int, decimals: Decimals) -> Iterator[Line]:
+def lines_of_file(name: str, descriptor: int, decimals: Decimals, sheet: str | None = None) -> Iterator[Line]:
     """The commands of a file in any format that OrderFileReader knows. At the end, tells the user what was skipped.
 
     Raises WrongUsageError if the file as a whole has no orders.
     """
-    reader = OrderFileReader()
+    reader = OrderFileReader(sheet=sheet, today=datetime.now(UTC).date())
     try:
         with os.fdopen(descriptor, "rb", closefd=False) as stream:
             for line in chain.from_iterable(read_batches(stream, reader)):

@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import OrderStatus, Side
 
 app = typer.Typer()
 
-WITH_FILE: Final = ("file", "batch", "from_line", "dry_run", "output", *Access._fields)
+WITH_FILE: Final = ("file", "batch", "from_line", "sheet", "dry_run", "output", *Access._fields)
 """Parameters of `submit` that go with --file."""
 CHANGES: Final = ("price", "quantity", "stop_price", "display_quantity", "expire_time")
 """What `replace` can change."""
@@ -61,6 +61,7 @@ def submit(
         "With --file: a name for this run. Submit the same file under a new name to enter its orders again.",
     ),
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
+    sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
     order: Order,
     wait: str = options.choice(
         "--wait",
@@ -87,14 +88,14 @@ def submit(
         if dry_run:
             from cli.dry_run import dry_run_file
 
-            dry_run_file(file, access=access, output=output, from_line=from_line)
+            dry_run_file(file, access=access, output=output, from_line=from_line, sheet=sheet)
         else:
             from cli.bulk_submission import submit_file
 
-            submit_file(file, access=access, output=output, batch=batch, from_line=from_line)
+            submit_file(file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet)
         return
-    if batch is not None or from_line > 1:
-        raise WrongUsageError("--batch and --from-line need --file; add a file of orders, or leave them out")
+    if batch is not None or from_line > 1 or sheet is not None:
+        raise WrongUsageError("--batch, --from-line and --sheet need --file; add a file of orders, or leave them out")
     for name in ("symbol", "side", "quantity") if order["spend"] is None else ("symbol", "side"):
         if order[name] is None:
             raise WrongUsageError(f"--{name} is missing; add it, or submit a file of orders with --file")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from datetime import date
 from itertools import islice
 from typing import Final
 
@@ -33,16 +34,27 @@ class OrderFileReader:
     with a fault.
     """
 
-    def __init__(self, defaults: Mapping[str, str] | None = None, *, is_live: bool = False) -> None:
+    def __init__(
+        self,
+        defaults: Mapping[str, str] | None = None,
+        *,
+        is_live: bool = False,
+        sheet: str | None = None,
+        today: date | None = None,
+    ) -> None:
         """`defaults`: fields that the file may not hold, such as the symbol of recorded order flow.
 
         `is_live`: somebody may wait for the answer to each line. So input of no known format counts as lines of wrong
         JSON, and empty input is no error.
+
+        `sheet`: the name of the sheet to read in a workbook. `today`: if given, old dates in a table get a warning.
         """
         self.notes: list[str] = []
-        """Sentences about what was skipped; complete after `finish`."""
+        """Sentences about what was skipped or is in doubt; complete after `finish`."""
         self._defaults = defaults or {}
         self._is_live = is_live
+        self._sheet = sheet
+        self._today = today
         self._unpacker = Unpacker()
         self._splitter = LineSplitter()
         self._begun = b""
@@ -85,6 +97,8 @@ class OrderFileReader:
             self._whole = []
         elif not self._recognise(is_all):
             return []
+        elif self._sheet is not None:
+            raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out --sheet")
         text, self._begun = self._begun, b""
         return self._take(text)
 
@@ -139,10 +153,10 @@ class OrderFileReader:
         if may_be_workbook(text):
             from raftbook.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
 
-            sheet = sheet_of_workbook(text, self.notes)
+            sheet = sheet_of_workbook(text, self.notes, self._sheet)
         else:
             sheet = sheet_of_text(text)
-        return list(Table(sheet, self.notes, self._defaults).lines())
+        return list(Table(sheet, self.notes, self._defaults, self._today).lines())
 
 
 def _refuse_market_data(first_object: bytes) -> None:

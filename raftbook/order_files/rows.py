@@ -24,7 +24,8 @@ ERROR_TEXT: Final = re.compile(r"#(N/A|NV|N/D|[A-Z/0]+[!?]|#+)|Err:[0-9]{3}")
 class Row(NamedTuple):
     """In a workbook, `numbers` are the places of the cells that hold no text, and `faults` says why others are lost.
 
-    The cells at the places in `merged` begin in a row above.
+    The cells at the places in `merged` begin in a row above. `shown` has the numbers that a format shows as another
+    text, such as 00042. In a file with commas, `text` is the row as it is written.
     """
 
     number: int
@@ -32,6 +33,8 @@ class Row(NamedTuple):
     numbers: frozenset[int] = frozenset()
     faults: Mapping[int, str] = MappingProxyType({})
     merged: frozenset[int] = frozenset()
+    shown: Mapping[int, str] = MappingProxyType({})
+    text: str = ""
 
     def cell(self, place: int) -> str:
         # An apostrophe in front keeps spreadsheets from taking text for a number or a formula.
@@ -75,11 +78,16 @@ def error_fault(text: str) -> str:
     return f"holds the error {text}; correct it"
 
 
-def skipped(numbers: Sequence[int], why: str) -> list[str]:
-    """The note about these lines, if there are any."""
+def lines_named(numbers: Sequence[int]) -> str:
+    """`line 2`, or `lines 2, 3, 4, 5, 6 and 10 more`."""
     named = ", ".join(map(str, numbers[:_MOST_NOTED]))
     more = f" and {len(numbers) - _MOST_NOTED:,} more" if len(numbers) > _MOST_NOTED else ""
-    return [f"{'line' if len(numbers) == 1 else 'lines'} {named}{more} skipped: {why}"] if numbers else []
+    return f"{'line' if len(numbers) == 1 else 'lines'} {named}{more}"
+
+
+def skipped(numbers: Sequence[int], why: str) -> list[str]:
+    """The note about these lines, if there are any."""
+    return [f"{lines_named(numbers)} skipped: {why}"] if numbers else []
 
 
 def names_columns(line: bytes) -> bool:
@@ -101,9 +109,9 @@ def sheet_of_text(text: bytes) -> Sheet:
         number = 0
         try:
             for cells in reader:
-                number = reader.line_num
+                first, number = number, reader.line_num
                 if any(stripped := [cell.strip() for cell in cells]):
-                    yield Row(number, stripped)
+                    yield Row(number, stripped, text="".join(lines[first:number]) if delimiter == "," else "")
         except csv.Error as error:
             detail = f"line {number + 1}: a quote is opened but not closed ({error}); correct the line"
             raise InvalidCommandError(detail) from error

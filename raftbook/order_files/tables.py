@@ -6,27 +6,32 @@ because it could change what the order means.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
+from datetime import date
 from itertools import takewhile
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
+from raftbook.json_format.fields import DEFAULT_ACCOUNT
 from raftbook.json_format.iso_times import parse_time
 from raftbook.json_format.spellings import NUMBERS, field_named, value_of
-from raftbook.json_format.typed_numbers import doubt_about, shown_mark
+from raftbook.json_format.typed_numbers import CURRENCY_SIGNS, doubt_about, shown_mark
 from raftbook.order_files.lines import Line, command_line
 from raftbook.order_files.market_data import refuse_by_names
-from raftbook.order_files.rows import ERROR_TEXT, Row, Sheet, cell_name, error_fault, plain_name, skipped
+from raftbook.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old
+from raftbook.order_files.rows import ERROR_TEXT, Row, Sheet, cell_name, error_fault, lines_named, plain_name, skipped
+from raftbook.order_files.split_numbers import SplitNumbers
 
 _STATE_OF_ORDER: Final = frozenset({"filledquantity", "leavesquantity", "visiblequantity", "notional", "status"})
 """Columns in which `raftbook orders -o csv` shows the state of an order. A new order has none of them."""
-_WITHOUT_MEANING: Final = frozenset(
-    {"date", "time", "datetime", "exch", "exchange", "currency", "sectype", "name", "description"}
-    | {"comment", "comments", "note", "notes", "remark", "remarks", "baskettag"}
-    | _STATE_OF_ORDER
-)
+_TIMES: Final = frozenset({"date", "time", "datetime"})
+_PROSE: Final = frozenset({"name", "description", "comment", "comments", "note", "notes", "remark", "remarks"})
+_WITHOUT_MEANING: Final = _TIMES | _PROSE | _STATE_OF_ORDER | {"exch", "exchange", "currency", "sectype", "baskettag"}
 """Columns that match no field of a command. They are skipped."""
 _TOTALS: Final = ("total", "sum", "subtotal", "grand total")
+_LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
+"""What programs write for a missing value, and for a long number that they have rounded."""
 
 
 class Table:
@@ -35,18 +40,26 @@ class Table:
     It reads the rows twice: first to find out how numbers are written, then for the orders.
     """
 
-    def __init__(self, sheet: Sheet, notes: list[str], defaults: Mapping[str, str]) -> None:
-        """`defaults` are fields that no column gives. `notes` gets a sentence for everything that is skipped.
+    def __init__(self, sheet: Sheet, notes: list[str], defaults: Mapping[str, str], today: date | None = None) -> None:
+        """`defaults` are fields that no column gives. `notes` gets a sentence for what is skipped or in doubt.
 
         Raises InvalidCommandError if the table as a whole has no orders.
         """
         self._sheet = sheet
         self._notes = notes
         self._defaults = defaults
+        self._today = today
+        self._warnings: dict[str, tuple[str, list[int]]] = {}
+        """A kind of doubt -> the sentence about its first line, and all its lines."""
         self._names_at, self._names = self._find_names()
         self._columns = self._find_columns()
         self._sides = [place for place, field in self._columns.items() if field in ("side", "op")]
         self._is_list_of_orders = _STATE_OF_ORDER.issubset(map(plain_name, self._names))
+        self._statuses = self._places("status")
+        self._times = self._places(*_TIMES)
+        self._filled = self._places("filledquantity")
+        numbers = [place for place, field in self._columns.items() if field in NUMBERS]
+        self._splits = SplitNumbers(len(self._names), numbers, self._places(*_PROSE))
         self._marks = self._survey()
         self._marks_of_file = frozenset[str]().union(*self._marks.values())
         self._skip_labels()
@@ -59,10 +72,44 @@ class Table:
                 yield Line(row.number, None, str(error))
             else:
                 if fields["op"] == "new":
+                    self._warn_of_order(row, str(fields.get("account", "")))
                     fields.pop("order_id", None)  # The exchange gives each order a number of its own,
                     if fields.get("time_in_force") == "day" and self._is_list_of_orders:
                         fields.pop("expire_time", None)  # and a day order its expiry.
                 yield command_line(row.number, fields, self._defaults)
+        self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
+
+    def _places(self, *plain_names: str) -> list[int]:
+        return [place for place, name in enumerate(self._names) if plain_name(name) in plain_names]
+
+    def _warn(self, row: Row, kind: str, sentence: str) -> None:
+        _, numbers = self._warnings.setdefault(kind, (sentence, []))
+        if row.number not in numbers[-1:]:
+            numbers.append(row.number)
+
+    def _warn_of_order(self, row: Row, account: str) -> None:
+        """Notes what may be meant, but is often a mistake."""
+        if not account and "account" in self._columns.values():
+            default = self._defaults.get("account", DEFAULT_ACCOUNT)
+            self._warn(row, "no account", f"the account is empty, so the order is for the account {default!r}")
+        if _LOST_NAME.fullmatch(account):
+            self._warn(row, "account", f"the account {account!r} looks like a lost value, but is taken as a name")
+        if self._times and (old := self._old_date(row)):
+            self._warn(row, "date", f"{old!r} is in the past, but each row is a new order, even if it records a trade")
+        for status in map(row.cell, self._statuses):
+            if not WAITING.fullmatch(plain_name(status)):
+                self._warn(row, "status", f"the status is {status!r}, but the row is a new order for its full quantity")
+        if any(row.cell(place).strip("0.,") for place in self._filled):
+            self._warn(row, "filled", "a part was filled before, but the row is a new order for its full quantity")
+
+    def _old_date(self, row: Row) -> str:
+        return next((text for text in map(row.cell, self._times) if self._today and is_old(text, self._today)), "")
+
+    def _ended_status(self, row: Row) -> str:
+        """Empty unless the row would enter an order that has ended. In a cancel, `Cancelled` may be the aim."""
+        status = next((text for text in map(row.cell, self._statuses) if ENDED.fullmatch(plain_name(text))), "")
+        ops = (value_of("op", row.cell(place)) for place, field in self._columns.items() if field == "op")
+        return status if status and all(op in ("", "new") for op in ops) else ""
 
     def _orders(self) -> Iterator[Row]:
         return (row for row in self._sheet.rows() if row.number > self._names_at and not self._why_skipped(row))
@@ -126,6 +173,8 @@ class Table:
                 left_out.setdefault(why, []).append(row.number)
                 continue
             count += 1
+            if row.text:
+                self._splits.learn(row)
             for place, field in self._columns.items():
                 # A number of a workbook does not show how its author writes numbers.
                 if field in marks and place not in row.numbers:
@@ -134,9 +183,12 @@ class Table:
                 name = others.pop(place)
                 if plain_name(name) in _WITHOUT_MEANING:
                     self._notes.append(f"column {name!r} skipped: a command has no such field")
+                elif COLUMNS_OF_RECORDS.fullmatch(plain_name(name)):
+                    raise _refusal_of_records(f"it has the column {name!r}")
                 else:
                     unknown.append(repr(name) if name else f"without a name (cell {cell_name(place, row.number)})")
         if unknown:
+            self._refuse_records()
             raise InvalidCommandError(
                 f"unknown {'column' if len(unknown) == 1 else 'columns'} {', '.join(unknown)}; if the rows are "
                 "orders, use names such as symbol,side,quantity,price,account,time_in_force, and delete the columns "
@@ -146,6 +198,12 @@ class Table:
             raise InvalidCommandError("; ".join(["the file has column names, but no orders", *self._notes]))
         self._notes += [note for why, numbers in left_out.items() for note in skipped(numbers, why)]
         return {field: frozenset(of_column - {""}) for field, of_column in marks.items()}
+
+    def _refuse_records(self) -> None:
+        """Advice on columns would turn a record of the past into new orders."""
+        for row in self._orders():
+            if sign := self._ended_status(row) or self._old_date(row):
+                raise _refusal_of_records(f"line {row.number} has {sign!r}, and some columns are not those of orders")
 
     def _skip_labels(self) -> None:
         """At Interactive Brokers, `OrderRef` is free text that a basket repeats. Elsewhere it is the order's id."""
@@ -163,36 +221,66 @@ class Table:
                 f"the row has more cells than the {len(self._names)} column names; put a value in quotes if it "
                 f"contains {self._sheet.delimiter!r}"
             )
+        if self._statuses and (status := self._ended_status(row)):
+            raise InvalidCommandError(f"the status is {status!r}, so this order has ended; remove the row")
+        if row.text and (split := self._splits.of(row)):
+            advice = "put each number in quotes, or write it without a comma"
+            if split.is_likely:
+                raise InvalidCommandError(f"{split.text} can be one number or two cells; {advice}")
+            self._warn(row, "split", f"{split.text} is read as two cells, but may be one number; {advice}")
         fields: dict[str, object] = {"op": "new"}
         for place, field in self._columns.items():
-            if fault := _fault(row, place):
+            if fault := _fault(row, place, field):
                 where = f"cell {cell_name(place, row.number)} (column {self._names[place]!r})"
                 raise InvalidCommandError(f"{where} {fault}", field)
             if text := row.cell(place):
-                fields[field] = self._number(place, text) if field in NUMBERS else _typed(field, value_of(field, text))
+                fields[field] = self._number(row, place) if field in NUMBERS else _typed(field, value_of(field, text))
         return fields
 
-    def _number(self, place: int, text: str) -> str:
+    def _number(self, row: Row, place: int) -> str:
         """The number as far as the file decides it. The column counts first, then the other columns."""
-        field = self._columns[place]
+        field, text = self._columns[place], row.cell(place)
         doubt = doubt_about(text)
         if not doubt:
             return value_of(field, text)
-        marks = self._marks[field] or self._marks_of_file
+        own, delimiter = self._marks[field], self._sheet.delimiter
+        marks = own or self._marks_of_file
         mark = next(iter(marks)) if len(marks) == 1 else ""
-        if self._is_list_of_orders and self._sheet.delimiter == "," and "," not in marks:
-            mark = "."  # raftbook wrote it.
-        elif mark == "." and not self._marks[field] and text.endswith(".000"):
+        if self._is_list_of_orders and delimiter == "," and "," not in marks:
+            return value_of(field, text, ".")  # raftbook wrote it.
+        if mark and own:
+            return value_of(field, text, mark)
+        if mark == "." and text.endswith(".000"):
             mark = ""  # Every instrument would accept 1 where 1000 was meant, so other columns are not enough.
         # The instrument's decimals can only choose thousands. That is too bold where decimals are the usual reading:
-        # after a point, and after a comma in a file with semicolons.
-        if not mark and ("." in text or self._sheet.delimiter == ";" or self._marks_of_file):
+        # after a point, and after a comma in a file with semicolons or before a currency sign.
+        is_usually_decimal = "." in text or delimiter == ";" or text[-1] in CURRENCY_SIGNS
+        if not mark and (is_usually_decimal or marks):
             raise InvalidCommandError(f"column {self._names[place]!r}: {doubt}", field)
+        if mark == "." and "," in text and is_usually_decimal:
+            mark = ""  # The other columns speak against the usual reading, so the instrument's decimals must agree.
+        is_thousands = (mark or ".") not in text
+        if is_thousands and not field.endswith("quantity") and not _is_plainly_thousands(text, delimiter):
+            taken = "the first reading counts" + ("" if mark else " if the instrument has fewer than three decimals")
+            self._warn(row, field, f"column {self._names[place]!r}: {doubt}; as it stands, {taken}")
         return value_of(field, text, mark)
 
 
-def _fault(row: Row, place: int) -> str | None:
+def _is_plainly_thousands(text: str, delimiter: str) -> bool:
+    """Those who put commas between cells, or a dollar sign before a number, also put commas between thousands."""
+    return "," in text and text[-1].isdecimal() and (delimiter == "," or text.startswith(("$", "£", "¥")))
+
+
+def _refusal_of_records(evidence: str) -> InvalidCommandError:
+    return InvalidCommandError(
+        f"this file looks like a record of trades or of past orders ({evidence}); such a record cannot be entered"
+    )
+
+
+def _fault(row: Row, place: int, field: str) -> str | None:
     written = row.cells[place] if place < len(row.cells) else ""
+    if place in row.shown and field in ("account", "symbol"):
+        return f"shows {row.shown[place]}, but holds the number {written}; format it as text, and type it again"
     return error_fault(written) if ERROR_TEXT.fullmatch(written) else row.faults.get(place)
 
 

@@ -23,6 +23,7 @@ from raftbook.order_files import OrderFileReader
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 from tests.cli.command_line import PROJECT_ROOT, SMALL_RESERVE, environment
 from tests.cli.served_node import served_node
+from tests.order_files.made_workbooks import workbook
 from tests.support.prepared_processes import PreparedCluster
 
 ORDER = {"op": "new", "symbol": "ACME", "account": "a", "side": "buy", "price": "10", "quantity": "1"}
@@ -169,6 +170,32 @@ class TestSending:
             assert send("--batch", "tuesday")[1] == 6
             assert send("--batch", "tuesday")[1] == 6
 
+    def test_lines_that_were_entered_before_are_named_and_the_advice_enters_them(self, tmp_path):
+        file = tmp_path / "orders.csv"
+        with served_node() as url, connect(url) as node:
+
+            def send(quantities, *options):
+                file.write_text("symbol,side,qty,price\n" + "".join(f"ACME,buy,{one},5\n" for one in quantities))
+                return CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url, *options]).stderr
+
+            send([1, 2, 3])
+            told = send([1, 2, 4, 3])
+            assert "warning: lines 2 to 3, 5 were NOT entered" in told
+            assert "submit a file with only these lines with --batch NAME" in told
+            assert "add --batch" not in told
+            assert "warning" not in send([1, 2, 3], "--batch", "tuesday")
+            assert sorted(order["quantity"] for order in node.orders()) == list("1122334")
+
+    @pytest.mark.parametrize("options", [[], ["--dry-run"]])
+    def test_a_sheet_can_be_chosen_and_old_dates_get_a_warning(self, tmp_path, options):
+        file = tmp_path / "orders.xlsx"
+        names = ["date", "symbol", "side", "qty", "price"]
+        file.write_bytes(workbook({name: [names, ["2021-05-19", "ACME", "buy", name, 5]] for name in "12"}))
+        with served_node() as url:
+            result = CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url, "--sheet", "2", *options])
+        assert json.loads(result.stdout)["order"]["quantity"] == "2"
+        assert "line 2: warning: '2021-05-19' is in the past" in result.stderr
+
     def test_orders_with_ids_of_their_own_need_new_ones_to_be_entered_again(self, tmp_path):
         file = tmp_path / "orders.jsonl"
         file.write_text(text_of({**ORDER, "client_order_id": "a1"}))
@@ -183,7 +210,7 @@ class TestSending:
                 assert piped(text_of(ORDER, ORDER), url).returncode == 0
                 assert len(node.orders()) == count
 
-    @pytest.mark.parametrize("option", ["--batch=x", "--from-line=2"])
+    @pytest.mark.parametrize("option", ["--batch=x", "--from-line=2", "--sheet=x"])
     def test_options_of_a_file_without_a_file(self, option):
         result = CliRunner().invoke(app, ["submit", "--symbol", "ACME", "--side", "buy", "--quantity", "1", option])
         assert result.exit_code == 2

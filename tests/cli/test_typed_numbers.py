@@ -51,7 +51,6 @@ class TestInTables:
         [
             ("ACME;buy;1.500;99,50", "1500", "99.50"),
             ("ACME;buy;1500;1.234,5", "1500", "1234.5"),
-            ("ACME;buy;1,500;99.50", "1500", "99.50"),
             ("ACME;buy;1.125;99.50", "1.125", "99.50"),
             ("ACME;buy;1 500;99.5", "1500", "99.5"),
             ("ACME;buy;0,125;1,085", "0.125", "1.085"),
@@ -77,6 +76,20 @@ class TestInTables:
         written, *advised = re.search(r"'([0-9.,]+)' .* write (.*) or (.*)", fault).groups()
         for number in advised:
             assert number in read(text.replace(written, number))[0][0].values()
+
+    @pytest.mark.parametrize("delimiter", ["\t", ","])
+    def test_a_comma_before_a_currency_sign_is_not_taken_for_thousands(self, delimiter):
+        ((_, fault),) = faults('symbol;side;qty;price\nACME;buy;5;"9,500 €"\n'.replace(";", delimiter))
+        assert "can mean 9500 or 9.5" in fault
+
+    @pytest.mark.parametrize(
+        ("row", "is_warned"),
+        [("2,5;1.085", True), ("2.5\t1,085", True), ("2.5\t$1,085", False), ('2.5,"1,085"', False)],
+    )
+    def test_a_price_that_only_other_columns_make_thousands_gets_a_warning(self, row, is_warned):
+        delimiter = row[3]
+        (order,), notes = read(delimiter.join(["symbol", "side", "qty", "price\nFX", "buy", row]))
+        assert (order["price"], any("can mean 1085 or 1.085" in note for note in notes)) == ("1085", is_warned)
 
     def test_a_list_that_raftbook_wrote_has_points(self):
         names = "symbol,side,price,quantity,filled_quantity,leaves_quantity,visible_quantity,notional,status"
@@ -171,6 +184,15 @@ def test_decimals_decide_a_file(url, tmp_path, more):
     file.write_text(TABLE.replace("ACME", "ETH"))
     result = run(url, f"submit --file {file}{more}")
     assert (result.exit_code != 0, BOTH in result.output) == (True, True)
+
+
+def test_with_semicolons_the_decimals_must_agree_with_the_other_columns(url, tmp_path):
+    file = tmp_path / "orders.csv"
+    file.write_text("symbol;side;qty;price\nACME;buy;1,500;9.50\n")
+    assert json.loads(run(url, f"submit --file {file}").stdout)["order"]["quantity"] == "1500"
+    file.write_text("symbol;side;qty;price\nETH;buy;2.6;1,085\n")
+    result = run(url, f"submit --file {file}")
+    assert (result.exit_code, result.stdout, BOTH in result.stderr) == (2, "", True)
 
 
 def test_decimals_decide_a_pipe_and_its_title_is_named(url):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from io import BytesIO
 from struct import pack
-from xml.sax.saxutils import escape
+from xml.sax.saxutils import escape, quoteattr
 from zipfile import ZipFile
 
 SHEET = "http://schemas.openxmlformats.org/spreadsheetml/2006/main"
@@ -25,8 +25,11 @@ def zipped(files: dict[str, str | bytes]) -> bytes:
     return data.getvalue()
 
 
-def workbook(sheets: dict[str, list], merged: str = "") -> bytes:
-    """An .xlsx file. A cell is text, a number, or its XML as bytes. `merged` is a range of cells, such as E2:E3."""
+def workbook(sheets: dict[str, list], merged: str = "", *, settings: str = "", number_format: str = "") -> bytes:
+    """An .xlsx file. A cell is text, a number, or its XML as bytes. `merged` is a range of cells, such as E2:E3.
+
+    `settings` is XML for the list of sheets. Cells with `s="1"` have `number_format`.
+    """
 
     def cell(value: str | float | bytes) -> str:
         if isinstance(value, str):
@@ -41,11 +44,18 @@ def workbook(sheets: dict[str, list], merged: str = "") -> bytes:
         files[f"xl/{path}"] = f'<worksheet xmlns="{SHEET}"><sheetData>{table}</sheetData>{merges}</worksheet>'
         links += f'<Relationship Id="r{number}" Type="{RELATION}/worksheet" Target="{path}"/>'
         names += f'<sheet name="{name}" sheetId="{number}" state="{state}" r:id="r{number}"/>'
+    if number_format:
+        links += f'<Relationship Id="s" Type="{RELATION}/styles" Target="styles.xml"/>'
+        files["xl/styles.xml"] = (
+            f'<styleSheet xmlns="{SHEET}"><numFmts><numFmt numFmtId="164" formatCode={quoteattr(number_format)}/>'
+            '</numFmts><cellXfs><xf numFmtId="0"/><xf numFmtId="164"/></cellXfs></styleSheet>'
+        )
     files |= {
         "_rels/.rels": f'<Relationships xmlns="{PACKAGE}"><Relationship Id="r1" Type="{RELATION}/officeDocument" '
         'Target="xl/workbook.xml"/></Relationships>',
         "xl/_rels/workbook.xml.rels": f'<Relationships xmlns="{PACKAGE}">{links}</Relationships>',
-        "xl/workbook.xml": f'<workbook xmlns="{SHEET}" xmlns:r="{RELATION}"><sheets>{names}</sheets></workbook>',
+        "xl/workbook.xml": f'<workbook xmlns="{SHEET}" xmlns:r="{RELATION}">{settings}'
+        f"<sheets>{names}</sheets></workbook>",
     }
     return zipped(files)
 

@@ -18,6 +18,7 @@ NAMES = ["Symbol", "Side", "Qty", "Price", "Account"]
 ORDER = ["ACME", "Buy", 100, "99.50", "alice"]
 OTHER = ["ACME", "Sell", 5, 101, "bob"]
 BLANK = "no values of an order"
+NO_ACCOUNT = "warning: the account is empty, so the order is for the account 'default'"
 NOT_AVAILABLE = b'<c t="e"><f>NA()</f><v>#N/A</v></c>'
 
 
@@ -105,8 +106,8 @@ def test_the_parts_may_be_in_another_folder(folder):
     assert read(zipped(parts)) == ([ALICE], ["line 3 skipped: hidden in the workbook"])
 
 
-def accounts_or_faults(data):
-    reader = OrderFileReader()
+def accounts_or_faults(data, sheet=None):
+    reader = OrderFileReader(sheet=sheet)
     lines = [*reader.feed(data), *reader.finish()]
     return {line.number: line.fault or json.loads(line.text).get("account") for line in lines}, reader.notes
 
@@ -125,7 +126,11 @@ def test_what_libreoffice_wrote(name):
             13: "cell E13 (column 'Account') holds the error #REF!; correct it",
             14: "bob",
         },
-        ["sheets skipped: Cover; only Aufträge & co is read", "lines 3, 11, 12 skipped: hidden in the workbook"],
+        [
+            "sheets skipped: Cover; only Aufträge & co is read",
+            "lines 3, 11, 12 skipped: hidden in the workbook",
+            f"line 7: {NO_ACCOUNT}",
+        ],
     )
 
 
@@ -140,8 +145,73 @@ def test_the_records_of_xlsb():
             6: "cell E6 (column 'Account') holds the error #N/A; correct it",
             7: "cell E7 (column 'Account') holds the error #DIV/0!; correct it",
         },
-        ["line 4 skipped: hidden in the workbook"],
+        ["line 4 skipped: hidden in the workbook", f"line 5: {NO_ACCOUNT}"],
     )
+
+
+def edited(data, old, new, count=1):
+    """The workbook with a change in the XML of its parts."""
+    parts = ZipFile(BytesIO(data))
+    return zipped({name: new.join(parts.read(name).decode().rsplit(old, count)) for name in parts.namelist()})
+
+
+def with_active(place):
+    sheets = {"Yesterday": [NAMES, OTHER], "Today": [NAMES, ORDER], "Cover": [["Hello"]]}
+    return workbook(sheets, settings=f'<bookViews><workbookView activeTab="{place}"/></bookViews>')
+
+
+def test_nothing_is_guessed_if_the_first_sheet_of_orders_is_not_the_open_one():
+    with pytest.raises(InvalidCommandError, match=r"is 'Yesterday', but .* with 'Today' open; choose one with --sheet"):
+        read(with_active(1))
+    assert accounts_or_faults(with_active(1), "Today")[0] == {2: "alice"}
+    assert accounts_or_faults(with_active(1), "Yesterday")[0] == {2: "bob"}
+    assert accounts_or_faults(with_active(0))[0] == accounts_or_faults(with_active(2))[0] == {2: "bob"}
+
+
+def test_the_open_sheet_of_ods():
+    rows = ods_row(NAMES) + ods_row(ORDER)
+    parts = ZipFile(BytesIO(open_document(f'{rows}</table:table><table:table table:name="B">{rows}')))
+    settings = '<all xmlns:c="c"><c:config-item c:name="ActiveTable">B</c:config-item></all>'
+    with pytest.raises(InvalidCommandError, match="saved with 'B' open"):
+        read(zipped({name: parts.read(name) for name in parts.namelist()} | {"settings.xml": settings}))
+
+
+def test_a_sheet_that_is_asked_for_must_exist():
+    with pytest.raises(InvalidCommandError, match="'Monday' is missing or empty; the sheets are Yesterday, Today"):
+        accounts_or_faults(with_active(0), "Monday")
+    with pytest.raises(InvalidCommandError, match="not a workbook"):
+        accounts_or_faults(b"symbol,side,qty\nACME,buy,1\n", "Monday")
+
+
+@pytest.mark.parametrize(
+    ("settings", "result", "found"),
+    [
+        ('<calcPr fullCalcOnLoad="1"/>', 0, "cell E2 (column 'Account') holds a formula without a result"),
+        ('<calcPr fullCalcOnLoad="1"/>', 7, "7"),
+        ("<calcPr/>", 0, "0"),
+    ],
+)
+def test_the_zero_that_xlsxwriter_gives_each_formula_is_no_result(settings, result, found):
+    rows = [NAMES, [*ORDER[:4], b"<c><f>B9</f><v>%d</v></c>" % result]]
+    assert accounts_or_faults(workbook({"Orders": rows}, settings=settings))[0][2].partition(";")[0] == found
+
+
+def test_a_row_without_a_height_is_not_sent():
+    data = workbook({"Orders": [NAMES, ORDER, OTHER]})
+    assert read(edited(data, 'hidden="0"', 'ht="0.1"')) == ([ALICE], ["line 3 skipped: hidden in the workbook"])
+    ((number, fault),) = faults(edited(data, 'hidden="0"', 'customHeight="1"'))
+    assert (number, "a row without a height" in fault) == (3, True)
+    assert len(read(edited(data, 'hidden="0"', 'customHeight="1"', count=3))[0]) == 2
+
+
+@pytest.mark.parametrize(
+    ("code", "shown"), [("00000", "00042"), ('"A-"000', "A-042"), (r"00\-00", "00-42"), ("00", ""), ("0", "")]
+)
+def test_an_account_must_hold_what_it_shows(code, shown):
+    cell = b'<c s="1"><v>42</v></c>'
+    found, _ = accounts_or_faults(workbook({"Orders": [NAMES, ["ACME", "Buy", cell, 5, cell]]}, number_format=code))
+    fault = f"cell E2 (column 'Account') shows {shown}, but holds the number 42"
+    assert found[2].partition(";")[0] == (fault if shown else "42")
 
 
 def ods_row(values, attributes="", last=""):

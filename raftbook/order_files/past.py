@@ -1,0 +1,42 @@
+"""Recognises rows of a table that record the past: trades, and orders that have ended."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, date, datetime, timedelta
+from functools import lru_cache
+from typing import Final
+
+COLUMNS_OF_RECORDS: Final = re.compile(
+    r"timestamp|ts|(accepted|ended|created|updated|closed|executed|filled)(at|time)"
+    r"|(trade|fill|exec|execution|transact)(date|time)|(avg|average)(fill)?(price|px)|filled|(filled|executed|cum)qty"
+)
+"""The plain names of columns that tell what has happened."""
+ENDED: Final = re.compile(
+    r"(fully)?(filled|executed)|.*cancell?ed|rejected|expired|closed|done|doneforday|completed?|deleted|replaced"
+)
+"""The plain statuses of orders that have ended."""
+WAITING: Final = re.compile(r"|open|new|untriggered|working|active|live|pending|accepted|(pre)?submitted|ready")
+"""The plain statuses that raise no doubt."""
+
+_YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]?([0-9]{2})[-/.]?([0-9]{2})(?![0-9])")
+_YEAR_LAST: Final = re.compile(r"([0-9]{1,2})[-/.]([0-9]{1,2})[-/.]([0-9]{4})(?![0-9])")
+_EPOCH_TIME: Final = re.compile(r"(1[0-9]{9})([0-9]{3}){0,3}(\.[0-9]+)?")
+
+
+@lru_cache(4096)
+def is_old(text: str, today: date) -> bool:
+    """Whether the text begins with a date before yesterday, in each of its readings."""
+    days = []
+    if match := _EPOCH_TIME.fullmatch(text):
+        days.append(datetime.fromtimestamp(int(match[1]), UTC).date())
+    elif match := _YEAR_FIRST.match(text) or _YEAR_LAST.match(text):
+        one, two, three = map(int, match.groups())
+        for year, month, day in (
+            [(one, two, three)] if match.re is _YEAR_FIRST else [(three, one, two), (three, two, one)]
+        ):
+            try:
+                days.append(date(year, month, day))
+            except ValueError:
+                continue
+    return bool(days) and max(days) < today - timedelta(days=1)  # One day allows for time zones.
