@@ -329,7 +329,8 @@ class TestFile:
 
     def test_an_empty_one_is_done_at_once(self, at_node):
         finished = at_node("n1", "submit", "--file", "-", input="")
-        assert (finished.exit_code, finished.stdout, finished.stderr) == (0, "", "")
+        assert (finished.exit_code, finished.stdout) == (0, "")
+        assert finished.stderr == "raftbook: nothing was submitted: there are no orders in standard input\n"
 
     def test_each_line_of_a_conversation_is_answered_before_the_next_is_written(self, cluster):
         process = subprocess.Popen(
