@@ -75,7 +75,9 @@ class Record:
 class Clients:
     """`count` clients, each with an account of its own; the seed decides what they want, the cluster what they get."""
 
-    def __init__(self, cluster: SystemCluster, *, count: int = 4, batch: int = 4, seed: int = 1) -> None:
+    def __init__(
+        self, cluster: SystemCluster, *, count: int = 4, batch: int = 4, seed: int = 1, pause_s: float = PAUSE_S
+    ) -> None:
         self.records: list[Record] = []
         self.barriers = 0
         """Linearizable reads that were tried; each puts at most one tick into the log."""
@@ -83,6 +85,7 @@ class Clients:
         self._count = count
         self._batch = batch
         self._seed = seed
+        self._pause_s = pause_s
         self._stopping = False
         self._connections: list[RaftbookClient] = []
         self._own = self._connect()
@@ -206,7 +209,7 @@ class Clients:
             for record in batch:
                 assert record.report is not None
                 trader.told(record.command, record.report)
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(self._pause_s)
 
     async def _settle(self, client: RaftbookClient, records: list[Record], turn: int) -> None:
         """Send `records` to one node after the other, beginning with number `turn`, until all are answered."""

@@ -66,7 +66,8 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
     before, after = steps_of(PAGE)
     with reader(tmp_path / "reader") as reading, UpgradedCluster(tmp_path / "nodes", release, reading.ports) as cluster:
         leader = await cluster.start_and_elect()
-        async with Clients(cluster) as clients:
+        # The clients trade for long, and each of their orders is checked afterwards.
+        async with Clients(cluster, pause_s=0.15) as clients:
             async with clients.trading():
                 await clients.progress()
                 await asyncio.to_thread(reading.follow, before)
