@@ -12,6 +12,7 @@ import pytest
 import hatch_build
 import raftbook.simulation
 from raftbook.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, shows, without
+from tests.support.effort import IS_LONG
 
 DESIGN = Path(raftbook.simulation.__file__).with_name("DESIGN.md")
 COMPILED = hatch_build.sources(Path(hatch_build.__file__).parent)
@@ -42,7 +43,10 @@ def test_without_it_that_seed_breaks_the_promise(remedy):
     assert shows(remedy, SEEDS[remedy.name]) is not None
 
 
-@pytest.mark.parametrize(("life", "seed"), list(dict.fromkeys((one.life, SEEDS[one.name]) for one in REMEDIES)))
+LIVES = list(dict.fromkeys((remedy.life, SEEDS[remedy.name]) for remedy in REMEDIES))
+
+
+@pytest.mark.parametrize(("life", "seed"), LIVES if IS_LONG else LIVES[::3])
 def test_with_it_none_of_those_seeds_does(life, seed):
     life(seed, steps=REMEDY_STEPS)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import json
-import shutil
 
 from cli.errors import ExitCode
 from raftbook.node.config import LimitsConfig
@@ -30,7 +29,7 @@ async def test_killed_emptied_and_lagging_nodes_get_what_they_missed(make_cluste
             cluster.start(lagging)
             await cluster.wait_for_role(lagging, "follower", "leader")
             cluster.kill(robbed)
-            shutil.rmtree(cluster.data_folder(robbed) / "history")
+            cluster.wipe_history(robbed)
             cluster.start(robbed)
             await cluster.wait_for_role(robbed, "follower", "leader")
             await clients.progress()
@@ -66,7 +65,7 @@ async def test_a_node_that_has_gone_on_without_its_history_gets_it_when_the_othe
     await cluster.start_and_elect()
     await trade_beyond_a_snapshot(cluster)
     cluster.kill(*cluster.node_ids)
-    shutil.rmtree(cluster.data_folder("n3") / "history")
+    cluster.wipe_history("n3")
     cluster.start("n3")
     await wait_for(lambda: "no other node has all" in cluster.log_path("n3").read_text(), "that n3 goes on")
     cluster.start("n1", "n2")
@@ -84,7 +83,7 @@ async def test_the_node_with_the_only_complete_history_is_not_removed(make_clust
     assert (await command(cluster, "n1", "cluster", "promote", joined)).returncode == 0
     await cluster.wait_for_role(joined, "follower")
     cluster.kill(joined)
-    shutil.rmtree(cluster.data_folder(joined) / "history")
+    cluster.wipe_history(joined)
     (cluster.data_folder(joined) / "history").mkdir()
     # The process of its history waits for this lock, so it is catching up for as long as the test wants.
     with (cluster.data_folder(joined) / "history" / "lock").open("w") as lock:
