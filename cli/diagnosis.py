@@ -149,7 +149,7 @@ async def _other_decimals(client: RaftbookClient, command: Mapping[str, object])
 
 
 async def of_account(client: RaftbookClient, account: str | None, read: Awaitable[_Rows]) -> _Rows:
-    """The rows of `read`. If there are none since the account is not known, says so on standard error."""
+    """Returns the rows of `read`. If there are no rows and the account is unknown, it prints a warning."""
     rows = await read
     if not rows:
         await warn_of_account(client, account)

@@ -24,7 +24,7 @@ class HmacSecret(Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class Node(Struct, kw_only=True, forbid_unknown_fields=True):
-    """The status of a node. `history_fault` says why its history does not work, and is None if it does."""
+    """The status of a node. If its history fails, `history_fault` says why. Otherwise it is None."""
 
     node_id: str
     cluster: str
@@ -86,7 +86,7 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     `feature_level` is that of the exchange. `next_vote` says what has to happen before the next node gets or loses its
     vote. Only the leader tells it. `voters` is the newest committed list of voters.
 
-    The cluster has an `id` from feature level 4 on. It is None while this node does not know it.
+    The cluster has an `id` from feature level 4 on. The `id` is None until this node has learned it.
 
     `kept_out` lists the nodes that this one has just refused, each with the reason. Such a node belongs to another
     cluster of this name, or runs twice.
