@@ -31,6 +31,7 @@ def users_folder(tmp_path, monkeypatch):
 
 
 async def test_the_history_runs_none(users_folder, monkeypatch):
+    monkeypatch.setattr("raftbook.node.history_keeper.subprocess", subprocess)  # A real start, not a fork.
     monkeypatch.syspath_prepend(users_folder)  # As in a program that was started with `python -m`.
     async with single_node(users_folder / "data") as service:
         await service.history.ask(FindExtent(), Extent, timeout_s=60)
