@@ -32,6 +32,7 @@ from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, is_w
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.json_format import value_of_field
 from raftbook.json_format.fields import MAX_VALID_FOR_S
+from raftbook.vocabulary.commands import TABLE
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Report
@@ -197,9 +198,7 @@ def _reports(answer: Answer, count: int) -> list[Report]:
 LIFETIME_S: Final = 5.0
 """How long a command is valid by default, as on the nodes."""
 
-_MAY_BE_REPEATED: Final = frozenset(
-    ("new", "cancel", "add_instrument", "add_asset", "deposit", "withdraw", "transfer", "tick")
-)
+_MAY_BE_REPEATED: Final = frozenset(row.op for row in TABLE if row.may_repeat)
 
 
 def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, object]:

@@ -1,40 +1,81 @@
-"""Which events concern an account, and how it may see them: another account's part in a trade is not told.
+"""Whose an event is, and what others may see of it. Feeds and reports both ask here.
 
-This is about orders. What accounts have changes with trades and orders as well, but is told by itself.
+An event that this file does not know belongs to nobody and is not public. Only a key for all accounts sees it.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from raftbook.json_format import Json, event_to_json
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewOrder, ReplaceOrder
-from raftbook.vocabulary.events import AccountEvent, Event, MassCanceled, OrderEvent, Rejection, Trade, TransferEvent
+from raftbook.vocabulary.events import (
+    AccountEvent,
+    AssetEvent,
+    AuctionEvent,
+    Event,
+    FeesEvent,
+    InstrumentEvent,
+    LevelEvent,
+    MassCanceled,
+    NodeEvent,
+    OrderEvent,
+    Rejection,
+    Ticked,
+    Trade,
+    TransferEvent,
+)
 from raftbook.vocabulary.records import Instrument
 
 
-def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
-    """Every event under each account that it concerns, in their order. O(events)."""
-    found: dict[str, list[Event]] = defaultdict(list)
-    for event in events:
-        for account in _accounts_of(event):
-            found[account].append(event)
-    return found
-
-
-def _accounts_of(event: Event) -> tuple[str, ...]:
+def accounts_of(event: Event) -> tuple[str, ...]:
     if isinstance(event, OrderEvent):
         return (event.order.account,)
     if isinstance(event, Trade):
         maker, taker = event.maker_account, event.taker_account
         return (maker,) if maker == taker else (maker, taker)
+    account = None
+    if isinstance(event, MassCanceled | TransferEvent | FeesEvent):
+        account = event.account
+    elif isinstance(event, AccountEvent):
+        account = event.account.account
+    elif isinstance(event, Rejection):
+        account = getattr(event.command, "account", None)
+    return (account,) if isinstance(account, str) else ()
+
+
+def is_public(event: Event) -> bool:
+    """Whether everybody may see the event. Of a trade, that is only what `without_others` leaves."""
+    if isinstance(event, FeesEvent | Rejection):
+        return not accounts_of(event)
+    return isinstance(event, Trade | InstrumentEvent | AuctionEvent | Ticked | LevelEvent | NodeEvent | AssetEvent)
+
+
+def without_others(event: Json, is_own: Callable[[str], bool]) -> Json:
+    """The event. A trade loses the account, client order id and fee of each side that is another's."""
+    if event["event"] == "trade":
+        for side in ("maker", "taker"):
+            if not is_own(str(event[f"{side}_account"])):
+                del event[f"{side}_account"]
+                del event[f"{side}_client_order_id"]
+                event.pop(f"{side}_fee", None)
+    return event
+
+
+def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
+    """The events about orders, in their order, under each account that they concern. O(events)."""
+    found: dict[str, list[Event]] = defaultdict(list)
+    for event in filter(_is_about_orders, events):
+        for account in accounts_of(event):
+            found[account].append(event)
+    return found
+
+
+def _is_about_orders(event: Event) -> bool:
     if isinstance(event, Rejection):
-        command = event.command
-        return (command.account,) if isinstance(command, NewOrder | CancelOrder | CancelAll | ReplaceOrder) else ()
-    if isinstance(event, MassCanceled):
-        return (event.account,)
-    return ()
+        return isinstance(event.command, NewOrder | CancelOrder | CancelAll | ReplaceOrder)
+    return isinstance(event, OrderEvent | Trade | MassCanceled)
 
 
 def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instrument]) -> set[str | None]:
@@ -48,7 +89,7 @@ def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instr
         elif isinstance(event, OrderEvent | Trade):
             fee_account = instruments[event.symbol].fee_account
             if fee_account is not None:
-                found.update(_accounts_of(event))
+                found.update(accounts_of(event))
                 if isinstance(event, Trade):
                     found.add(fee_account)
     return found
@@ -61,11 +102,4 @@ def concerns_symbol(event: Event, symbol: str) -> bool:
 
 def account_event_to_json(event: Event, account: str, instruments: Mapping[str, Instrument]) -> Json:
     """The event as `account` may see it."""
-    json = event_to_json(event, instruments)
-    if isinstance(event, Trade):
-        for role, owner in (("maker", event.maker_account), ("taker", event.taker_account)):
-            if owner != account:
-                del json[f"{role}_account"]
-                del json[f"{role}_client_order_id"]
-                json.pop(f"{role}_fee", None)
-    return json
+    return without_others(event_to_json(event, instruments), lambda owner: owner == account)

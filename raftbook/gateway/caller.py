@@ -9,12 +9,10 @@ from typing import Final
 from starlette.types import Scope
 
 from raftbook.errors import ProblemError
-from raftbook.vocabulary.commands import AddNode, CancelAfter, CancelAll, CancelOrder, Command, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import OF_TRADERS, AddNode, Command
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
-OF_TRADERS: Final = (NewOrder, CancelOrder, CancelAll, ReplaceOrder, CancelAfter)
-"""The commands that a trade key may submit, for its accounts. All others need an admin key."""
 _SCOPE_KEY: Final = "raftbook.caller"
 
 

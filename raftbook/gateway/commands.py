@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from raftbook.gateway import problem_codes
 from raftbook.gateway.body import command_reader, read_array, read_command
-from raftbook.gateway.caller import OF_TRADERS, caller_of
+from raftbook.gateway.caller import caller_of
 from raftbook.gateway.disclosure import ReportWriter
 from raftbook.gateway.endpoint import MANY, Answer, Endpoint, EndpointRoute
 from raftbook.gateway.query import (
@@ -32,7 +32,7 @@ from raftbook.json_format import Json
 from raftbook.json_format.answers import Report
 from raftbook.node import publisher
 from raftbook.node.service import NodeService
-from raftbook.vocabulary.commands import COMMANDS
+from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 from raftbook.vocabulary.types import Role
 
 _ABOUT: Final[Mapping[str, str]] = {

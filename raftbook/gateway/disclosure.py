@@ -11,6 +11,7 @@ from typing import Any, Final, final
 from librt.strings import BytesWriter
 from msgspec import Raw
 
+from raftbook.feed.accounts import accounts_of, is_public, without_others
 from raftbook.gateway.caller import Caller
 from raftbook.gateway.slices import Items
 from raftbook.json_format import Json, dumps, event_to_json, report_to_json
@@ -18,16 +19,7 @@ from raftbook.json_format.report_text import write_report
 from raftbook.node.publisher import Report
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.events import (
-    AccountEvent,
-    Event,
-    FeesEvent,
-    KeyEvent,
-    MassCanceled,
-    OrderEvent,
-    Rejection,
-    TransferEvent,
-)
+from raftbook.vocabulary.events import Event
 from raftbook.vocabulary.execution import Execution
 
 MANY_EVENTS: Final = 100
@@ -59,7 +51,7 @@ class ReportWriter:
             return report_to_json(report.origin, report.sequence, execution, self._instruments)
         execution = execution.replaced(events=_visible(execution, self._caller))
         json: dict[str, Any] = report_to_json(report.origin, report.sequence, execution, self._instruments)
-        json["events"] = [without_others(event, self._caller) for event in json["events"]]
+        json["events"] = [without_others(event, self._caller.is_for) for event in json["events"]]
         return json
 
     def document(self, report: Report | Json) -> Json | Raw:
@@ -77,51 +69,27 @@ class ReportWriter:
         return json
 
     def _event_json(self, event: Event) -> Json:
-        return without_others(event_to_json(event, self._instruments), self._caller)
+        return without_others(event_to_json(event, self._instruments), self._caller.is_for)
 
     def _may_have_secrets(self, execution: Execution) -> bool:
         """If a command about an order has only one event, that event is about this order."""
         return not self._sees_all and (execution.event_count != 1 or execution.order_at == NONE)
 
 
-def without_others(event: Json, caller: Caller) -> Json:
-    """The event. A trade loses the account, client order id and fee of each side that is not the caller's."""
-    if not caller.sees_all and event["event"] == "trade":
-        for side in ("maker", "taker"):
-            if not caller.is_for(str(event[f"{side}_account"])):
-                del event[f"{side}_account"]
-                del event[f"{side}_client_order_id"]
-                event.pop(f"{side}_fee", None)
-    return event
-
-
 def is_own(execution: Execution, caller: Caller) -> bool:
     """Whether an account of the caller submitted it. Always true if the caller may see all accounts."""
     if caller.sees_all:
         return True
-    account = None if execution.order is None else execution.order.account
-    if account is None and execution.events:
-        account = _account_of(execution.events[-1])
-    return account is not None and caller.is_for(account)
+    if execution.order is not None:
+        return caller.is_for(execution.order.account)
+    return any(not is_public(last) and _concerns(last, caller) for last in execution.events[-1:])
 
 
-def _account_of(event: Event) -> str | None:
-    """The account of the order or command that the event is about, or None if it has none."""
-    if isinstance(event, OrderEvent):
-        return event.order.account
-    if isinstance(event, MassCanceled | TransferEvent | FeesEvent):
-        return event.account
-    if isinstance(event, AccountEvent):
-        return event.account.account
-    account = getattr(event.command, "account", None) if isinstance(event, Rejection) else None
-    return account if isinstance(account, str) else None
+def _concerns(event: Event, caller: Caller) -> bool:
+    return any(caller.is_for(account) for account in accounts_of(event))
 
 
 def _visible(execution: Execution, caller: Caller) -> tuple[Event, ...]:
     if caller.sees_all:
         return execution.events
-    return tuple(
-        event
-        for event in execution.events
-        if not isinstance(event, KeyEvent) and ((account := _account_of(event)) is None or caller.is_for(account))
-    )
+    return tuple(event for event in execution.events if is_public(event) or _concerns(event, caller))

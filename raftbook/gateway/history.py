@@ -8,9 +8,9 @@ from typing import Any, Final, Literal
 from msgspec import Raw
 from starlette.requests import Request
 
+from raftbook.feed.accounts import without_others
 from raftbook.gateway import answers
 from raftbook.gateway.caller import Caller, caller_of
-from raftbook.gateway.disclosure import without_others
 from raftbook.gateway.endpoint import Answer, Handlers, read_endpoint
 from raftbook.gateway.query import (
     ACCOUNT,
@@ -176,4 +176,4 @@ def trade_document(item: bytes, service: NodeService, caller: Caller) -> Raw | J
     if caller.sees_all:
         return Raw(event_text(item, instruments))
     trade = decode_trade(item)
-    return without_others(trade_to_json(trade, instruments[trade.symbol]), caller)
+    return without_others(trade_to_json(trade, instruments[trade.symbol]), caller.is_for)

@@ -11,9 +11,9 @@ from raftbook.engine.journal import TRADES_KEPT
 from raftbook.engine.order_book import BookSide
 from raftbook.errors import NotReadyError
 from raftbook.feed import Feed
+from raftbook.feed.accounts import without_others
 from raftbook.gateway.answers import Tickers
 from raftbook.gateway.caller import caller_of
-from raftbook.gateway.disclosure import without_others
 from raftbook.gateway.endpoint import Answer, Handlers, Reading, read_endpoint
 from raftbook.gateway.history import COMPLETE_HEADER, HEADERS, trade_document
 from raftbook.gateway.query import SYMBOL, Query, choice_parameter, integer_parameter, settle_read, time_parameter
@@ -119,7 +119,9 @@ class MarketHandlers(Handlers):
             older = Items(page.answers, lambda answer: trade_document(answer.item, self._service, caller))
             return Answer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
         trades = self._service.state.recent_trades(symbol, first, query["limit"])
-        return Answer(Items(trades, lambda trade: without_others(trade_to_json(trade, instrument), caller)), log_index)
+        return Answer(
+            Items(trades, lambda trade: without_others(trade_to_json(trade, instrument), caller.is_for)), log_index
+        )
 
     @read_endpoint("/v1/instruments", list[documents.Instrument], tag=_TAG)
     async def list_instruments(self, _: Request, query: Query) -> Answer:

@@ -23,6 +23,7 @@ from raftbook.gateway.responses import LOG_INDEX_HEADER
 from raftbook.json_format.forms import FORMS
 from raftbook.node.config import Config, LimitsConfig
 from raftbook.security.signing import KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
+from raftbook.vocabulary.commands import TABLE, RaiseLevel
 from raftbook.vocabulary.types import Role
 
 Json = dict[str, Any]
@@ -49,10 +50,7 @@ _EITHER: Final = {
 }
 """A command has exactly one of these two fields."""
 
-_APART: Final = (
-    *("raise_level", "add_node", "promote_node", "remove_node"),
-    *("add_asset", "deposit", "withdraw", "transfer", "set_fees", "set_credit", "set_account_status", "cancel_after"),
-)
+_APART: Final = tuple(row.op for row in TABLE if row.level > 1 or row.kind is RaiseLevel)
 """Commands that the schema of several commands leaves out."""
 
 _ONE_END: Final = {

@@ -16,10 +16,9 @@ from raftbook.json_format.fields import MAX_VALID_FOR_S
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, NUMBER_SYNTAX
 from raftbook.vocabulary.commands import (
     COMMANDS,
+    OF_TRADERS,
     AddInstrument,
     AddNode,
-    CancelAfter,
-    CancelAll,
     CancelOrder,
     Command,
     CreateKey,
@@ -47,7 +46,7 @@ OPERATIONS: Final = tuple(COMMANDS)
 """The values of `op`."""
 
 HAVE_DEFAULTS: Final = (
-    *[(kind, "account") for kind in (NewOrder, CancelOrder, CancelAll, ReplaceOrder, CancelAfter)],
+    *[(kind, "account") for kind in OF_TRADERS],
     *[(NewOrder, name) for name in ("client_order_id", "order_type", "time_in_force", "quantity", "post_only")],
     *[(AddInstrument, name) for name in ("tick_size", "lot_size")],
     (Uncross, "status"),

@@ -67,16 +67,12 @@ from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import (
+    OF_TRADERS,
     AddNode,
-    CancelAfter,
-    CancelAll,
-    CancelOrder,
     Command,
-    NewOrder,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
-    ReplaceOrder,
 )
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -92,7 +88,6 @@ READY_LAG_ENTRIES: Final = 64
 
 _NS: Final = 1_000_000_000
 
-_OF_AN_ACCOUNT: Final = (NewOrder, CancelOrder, ReplaceOrder, CancelAll, CancelAfter)
 _OF_NODES: Final = (AddNode, PromoteNode, RemoveNode)
 
 
@@ -307,7 +302,7 @@ class Member:
         encoded = []
         for command in commands:
             # The operators' commands take no account's share of the intake.
-            account = command.account if isinstance(command, _OF_AN_ACCOUNT) else ""
+            account = command.account if isinstance(command, OF_TRADERS) else ""
             if not (account and is_newest):
                 self._check_enabled(command)
             encoded.append((account, encode_command(command, not_after)))

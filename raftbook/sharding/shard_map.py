@@ -25,17 +25,15 @@ from raftbook.gateway.query import nearest
 from raftbook.gateway.submissions import refused_report
 from raftbook.json_format import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field
 from raftbook.json_format.fields import expected_of
+from raftbook.vocabulary.commands import TABLE, Route
 from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN
 
 SHARD_NAME_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,23}", re.ASCII)
 """Short, and without a colon: it stands before the origin of a report, and that before ids in cursors."""
 
-NAMING_AN_ORDER: Final = ("cancel", "replace")
-OF_EVERY_SHARD: Final = ("cancel_all", "tick", "set_account_status", "cancel_after")
-OF_ONE_CLUSTER: Final = (
-    *("create_key", "revoke_key", "raise_level", "add_node", "promote_node", "remove_node"),
-    *("add_asset", "deposit", "withdraw", "transfer", "set_credit"),
-)
+NAMING_AN_ORDER: Final = tuple(row.op for row in TABLE if row.route is Route.ORDER)
+OF_EVERY_SHARD: Final = tuple(row.op for row in TABLE if row.route is Route.ALL)
+OF_ONE_CLUSTER: Final = tuple(row.op for row in TABLE if row.route is Route.CLUSTER)
 
 
 Name = Annotated[

@@ -11,8 +11,8 @@ price is on its tick.
 
 from __future__ import annotations
 
-import re
-from typing import Annotated, Final, NamedTuple
+from enum import Enum, auto
+from typing import Annotated, Any, Final, NamedTuple
 
 from raftbook.vocabulary.fields import (
     ANY_NUMBER,
@@ -344,53 +344,70 @@ Command = (
 )
 
 
-COMMAND_CLASSES: Final[tuple[type[Command], ...]] = (
-    Malformed,  # Only in events: Malformed is never encoded as a command.
-    NewOrder,
-    CancelOrder,
-    CancelAll,
-    ReplaceOrder,
-    AddInstrument,
-    SetStatus,
-    Tick,
-    Uncross,
-    CreateKey,
-    RevokeKey,
-    RaiseLevel,
-    AddNode,
-    PromoteNode,
-    RemoveNode,
-    AddAsset,
-    Deposit,
-    Withdraw,
-    Transfer,
-    SetFees,
-    SetCredit,
-    SetAccountStatus,
-    CancelAfter,
+class Route(Enum):
+    """Where the shard gateway sends a command that names no symbol."""
+
+    SYMBOL = auto()
+    """Nowhere: the command needs a symbol."""
+    ORDER = auto()
+    """To the shard that has the order."""
+    ALL = auto()
+    """To every shard."""
+    CLUSTER = auto()
+    """Nowhere: each shard has its own keys, nodes and money."""
+
+
+class Row(NamedTuple):
+    """What raftbook must know about a command, besides its fields."""
+
+    number: int
+    """Its type in the log and in events. It never changes."""
+    op: str
+    """Its name in JSON."""
+    kind: type[Command]
+    level: int
+    """The first feature level that has it."""
+    role: Role
+    """What a key needs to submit it. A command of the role `trade` belongs to its `account`."""
+    may_repeat: bool
+    """Whether a client may send a copy while the first one may still be executed."""
+    route: Route
+    refusal: EventKind
+    """The kind of the event that refuses it."""
+
+
+TABLE: Final = (
+    Row(1, "new", NewOrder, 1, Role.TRADE, True, Route.SYMBOL, EventKind.ORDER_REJECTED),
+    Row(2, "cancel", CancelOrder, 1, Role.TRADE, True, Route.ORDER, EventKind.CANCEL_REJECTED),
+    Row(3, "cancel_all", CancelAll, 1, Role.TRADE, False, Route.ALL, EventKind.CANCEL_REJECTED),
+    Row(4, "replace", ReplaceOrder, 1, Role.TRADE, False, Route.ORDER, EventKind.REPLACE_REJECTED),
+    Row(5, "add_instrument", AddInstrument, 1, Role.ADMIN, True, Route.SYMBOL, EventKind.INSTRUMENT_REJECTED),
+    Row(6, "set_status", SetStatus, 1, Role.ADMIN, False, Route.SYMBOL, EventKind.STATUS_REJECTED),
+    Row(7, "tick", Tick, 1, Role.ADMIN, True, Route.ALL, EventKind.COMMAND_REJECTED),
+    Row(8, "uncross", Uncross, 1, Role.ADMIN, False, Route.SYMBOL, EventKind.STATUS_REJECTED),
+    Row(9, "create_key", CreateKey, 1, Role.ADMIN, False, Route.CLUSTER, EventKind.KEY_REJECTED),
+    Row(10, "revoke_key", RevokeKey, 1, Role.ADMIN, False, Route.CLUSTER, EventKind.KEY_REJECTED),
+    Row(11, "raise_level", RaiseLevel, 1, Role.ADMIN, False, Route.CLUSTER, EventKind.COMMAND_REJECTED),
+    Row(12, "add_node", AddNode, 2, Role.ADMIN, False, Route.CLUSTER, EventKind.NODE_REJECTED),
+    Row(13, "promote_node", PromoteNode, 2, Role.ADMIN, False, Route.CLUSTER, EventKind.NODE_REJECTED),
+    Row(14, "remove_node", RemoveNode, 2, Role.ADMIN, False, Route.CLUSTER, EventKind.NODE_REJECTED),
+    Row(15, "add_asset", AddAsset, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.ASSET_REJECTED),
+    Row(16, "deposit", Deposit, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.TRANSFER_REJECTED),
+    Row(17, "withdraw", Withdraw, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.TRANSFER_REJECTED),
+    Row(18, "transfer", Transfer, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.TRANSFER_REJECTED),
+    Row(19, "set_fees", SetFees, 3, Role.ADMIN, False, Route.SYMBOL, EventKind.FEES_REJECTED),
+    Row(20, "set_credit", SetCredit, 3, Role.ADMIN, False, Route.CLUSTER, EventKind.ACCOUNT_REJECTED),
+    Row(21, "set_account_status", SetAccountStatus, 3, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
+    Row(22, "cancel_after", CancelAfter, 3, Role.TRADE, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
 )
-"""By their type number, which the log and events have."""
+assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 
-COMMANDS: Final[dict[str, type[Command]]] = {
-    re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower().removesuffix("_order"): kind for kind in COMMAND_CLASSES[1:]
-}
-"""By the `op` that they have in JSON, such as `new` and `cancel_all`."""
-
-REFUSALS: Final[dict[type[Command], EventKind]] = {
-    NewOrder: EventKind.ORDER_REJECTED,
-    ReplaceOrder: EventKind.REPLACE_REJECTED,
-    **dict.fromkeys((CancelOrder, CancelAll), EventKind.CANCEL_REJECTED),
-    AddInstrument: EventKind.INSTRUMENT_REJECTED,
-    **dict.fromkeys((SetStatus, Uncross), EventKind.STATUS_REJECTED),
-    **dict.fromkeys((CreateKey, RevokeKey), EventKind.KEY_REJECTED),
-    **dict.fromkeys((AddNode, PromoteNode, RemoveNode), EventKind.NODE_REJECTED),
-    **dict.fromkeys((Tick, RaiseLevel), EventKind.COMMAND_REJECTED),
-    AddAsset: EventKind.ASSET_REJECTED,
-    **dict.fromkeys((Deposit, Withdraw, Transfer), EventKind.TRANSFER_REJECTED),
-    SetFees: EventKind.FEES_REJECTED,
-    **dict.fromkeys((SetCredit, SetAccountStatus, CancelAfter), EventKind.ACCOUNT_REJECTED),
-}
-"""The kind of the event that refuses such a command."""
+COMMAND_CLASSES: Final[tuple[type[Command], ...]] = (Malformed, *(row.kind for row in TABLE))
+"""By their number. Malformed stands only in events: it is never encoded as a command."""
+COMMANDS: Final = {row.op: row.kind for row in TABLE}
+REFUSALS: Final = {row.kind: row.refusal for row in TABLE}
+FIRST_LEVELS: Final = {row.kind: row.level for row in TABLE if row.level > 1}
+OF_TRADERS: Final[tuple[type[Any], ...]] = tuple(row.kind for row in TABLE if row.role is Role.TRADE)
 
 FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, 15: 3},
@@ -407,13 +424,6 @@ def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tupl
     """How many fields such a command may have in the log."""
     levels = FIELD_COUNTS.get(kind, {len(kind._fields): 1})
     return tuple([count for count, level in levels.items() if level <= feature_level])
-
-
-FIRST_LEVELS: Final[dict[type[Command], int]] = {
-    **dict.fromkeys((AddNode, PromoteNode, RemoveNode), 2),
-    **dict.fromkeys((AddAsset, Deposit, Withdraw, Transfer, SetFees, SetCredit, SetAccountStatus, CancelAfter), 3),
-}
-"""The feature level from which on there is such a command, if it is not 1."""
 
 
 UNKNOWN_TYPE: Final = Malformed("unknown command type")

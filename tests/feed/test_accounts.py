@@ -1,0 +1,46 @@
+"""Whose an event is. The logs have every kind of event."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec import Struct
+
+from raftbook.feed.accounts import accounts_of, is_public, without_others
+from raftbook.json_format import event_to_json
+from raftbook.vocabulary.types import EventKind
+from tests.engine.determinism import events_of, logs, state_machine
+
+pytestmark = pytest.mark.xdist_group("owners")
+
+
+@pytest.fixture(scope="module")
+def events():
+    """(event, its JSON)"""
+    found = []
+    for log in logs():
+        machine = state_machine(log.closed_orders_kept)
+        for index, raw in enumerate(log.raw_entries, 1):
+            applied = events_of(machine.apply(index, raw))
+            found += [(event, event_to_json(event, machine.exchange.instruments)) for event in applied]
+    assert {event.kind for event, _ in found} == set(EventKind)
+    return found
+
+
+def test_a_public_event_names_no_trader(events):
+    for event, json in events:
+        if is_public(event):
+            shown = without_others(dict(json), lambda _account: False)
+            assert {name for name in shown if name.endswith(("account", "client_order_id"))} <= {"fee_account"}, shown
+
+
+def test_only_the_events_of_keys_are_neither_public_nor_of_an_account(events):
+    hidden = {event.kind for event, _ in events if not is_public(event) and not accounts_of(event)}
+    assert hidden == {EventKind.KEY_CREATED, EventKind.KEY_REVOKED}
+
+
+def test_a_kind_of_event_that_nobody_has_thought_of_is_private():
+    class ListEvent(Struct):
+        account: str
+
+    assert not is_public(ListEvent("alice"))
+    assert accounts_of(ListEvent("alice")) == ()
