@@ -74,7 +74,7 @@ fuzz-api: .venv/ready
 	$(BIN)/python -m tests.fuzzing $(FUZZ_API)
 
 # Puts one small fault at a time into a copy of the engine (mutants/), and lists the faults that no test notices. Takes an
-# hour on two cores, and continues where it was stopped. MUTANTS="raftbook.engine.auction.*" tries those of one file;
+# hour on two cores, and continues where it was stopped. MUTANTS="raftbook.engine.trading.auction.*" tries those of one file;
 # `.venv/bin/mutmut show NAME` shows one.
 mutants: .venv/ready interpreted
 	$(BIN)/mutmut run --max-children 2 $(MUTANTS)
@@ -86,7 +86,8 @@ compiled: .venv/ready interpreted
 	$(BIN)/python hatch_build.py .
 
 interpreted:
-	rm -f *.so raftbook/*.so raftbook/*/*.so
+	rm -f *.so
+	find raftbook -name "*.so" -delete
 
 test-compiled: compiled
 	$(MAKE) test

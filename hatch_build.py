@@ -43,15 +43,15 @@ COMPILED: Final = (
     "raftbook/json_format/shapes.py",
     "raftbook/json_format/views.py",
     "raftbook/security/rate_limits.py",
-    "raftbook/gateway/body.py",
-    "raftbook/gateway/caller.py",
-    "raftbook/gateway/disclosure.py",
-    "raftbook/gateway/stream_commands.py",
-    "raftbook/gateway/stream_connection.py",
-    "raftbook/gateway/stream_requests.py",
-    "raftbook/gateway/submissions.py",
-    "raftbook/gateway/websocket_frames.py",
-    "raftbook/node/client_frames.py",
+    "raftbook/doors/v1/reading/body.py",
+    "raftbook/desk/caller.py",
+    "raftbook/desk/disclosure.py",
+    "raftbook/desk/entry.py",
+    "raftbook/desk/feeds/outlet.py",
+    "raftbook/doors/v1/stream/requests.py",
+    "raftbook/desk/submissions.py",
+    "raftbook/server/formats/frames.py",
+    "raftbook/server/client_frames.py",
     "raftbook/node/publisher.py",
     # What decides about each entry of the log. The simulator runs it compiled too.
     "raftbook/member/clocks.py",
@@ -103,7 +103,7 @@ def sources(root: Path) -> list[str]:
     files: list[Path] = []
     for name in COMPILED:
         path = root / name
-        files += sorted(path.glob("*.py")) if path.is_dir() else [path]
+        files += sorted(path.rglob("*.py")) if path.is_dir() else [path]
     names = [str(file.relative_to(root)) for file in files]
     return [name for name in names if name not in INTERPRETED]
 

@@ -48,7 +48,7 @@ def create(
     output: options.Output = None,
 ) -> None:
     """Creates an API key and shows it. It cannot be shown again, since no node stores the secret."""
-    from raftbook.node.toml_tables import format_value
+    from raftbook.config.toml_tables import format_value
     from raftbook.security.signing import ApiKey, derive_public_key, format_key, secret_as_pem
 
     secret = secrets.token_bytes(SECRET_BYTES)

@@ -18,8 +18,8 @@ from cli.tables import facts, utc_time
 from raftbook.errors import DataFolderError, StorageError
 
 if TYPE_CHECKING:
-    from raftbook.node.config import Config
-    from raftbook.node.restore import Backup, Restored
+    from raftbook.config.cluster import Config
+    from raftbook.maintenance.restore import Backup, Restored
     from raftbook.offline.backup import Checked
 
 app = typer.Typer()
@@ -42,7 +42,7 @@ def backup(
     """
     import msgspec
 
-    from raftbook.node.config_file import load_config
+    from raftbook.config.cluster_file import load_config
     from raftbook.node.garbage_collector import tune_garbage_collector
     from raftbook.offline.backup import create_backup
 
@@ -101,10 +101,10 @@ def restore(
     The cluster gets a new id, so old machines stay out and clients notice. A folder that has files is never
     overwritten. --same-cluster is refused while a node of the old cluster answers.
     """
-    from raftbook.node.config_file import load_config
+    from raftbook.config.cluster_file import load_config
+    from raftbook.maintenance.restore import Backup, restore_same_cluster
     from raftbook.node.garbage_collector import tune_garbage_collector
-    from raftbook.node.restore import Backup, restore_same_cluster
-    from raftbook.node.runner import require_assertions
+    from raftbook.process.node import require_assertions
 
     if same_cluster == practice:
         raise WrongUsageError(
@@ -161,8 +161,8 @@ def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir
     from msgspec.structs import replace
 
     from cli.local_cluster import free_ports
-    from raftbook.node.config import ClusterConfig, Config, NodeConfig, SecurityConfig
-    from raftbook.node.config_file import FOUNDING
+    from raftbook.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
+    from raftbook.config.cluster_file import FOUNDING
 
     live = live or Config(cluster=ClusterConfig(name=source.manifest.checked.cluster), nodes=())
     addresses = [address for node in source.members.values() for address in (node.peer_address, node.api_address)]
@@ -181,8 +181,8 @@ def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> 
     """Restores the only node of `config`, and writes its configuration."""
     from msgspec.structs import replace
 
-    from raftbook.node.config_file import dumps, parse_config
-    from raftbook.node.restore import restore_for_practice
+    from raftbook.config.cluster_file import dumps, parse_config
+    from raftbook.maintenance.restore import restore_for_practice
 
     if os.path.lexists(config_file):
         raise DataFolderError(f"{config_file} exists already, so nothing was changed; give another --data-dir")

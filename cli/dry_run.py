@@ -25,9 +25,9 @@ from cli.order_file import command_of, lines_of_file
 from cli.output import OutputFormat, print_json, wants_table
 from cli.submission import new_client_order_id, with_plain_numbers
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.listing import Fees
-from raftbook.engine.order import Order, OrderRequest, order_of
-from raftbook.engine.triggers import await_trigger
+from raftbook.engine.state.listing import Fees
+from raftbook.engine.state.order import Order, OrderRequest, order_of
+from raftbook.engine.trading.triggers import await_trigger
 from raftbook.errors import InvalidCommandError, NotEnabledError
 from raftbook.json_format import (
     Conditions,

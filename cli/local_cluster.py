@@ -28,9 +28,9 @@ import httpx
 import msgspec
 
 from raftbook.child_processes import module_command, with_import_path
+from raftbook.config.cluster import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, SecurityConfig
+from raftbook.config.cluster_file import dumps
 from raftbook.errors import NoQuorumError, RaftbookError
-from raftbook.node.config import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, SecurityConfig
-from raftbook.node.config_file import dumps
 from raftbook.security.tls import client_context
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.types import Number

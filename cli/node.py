@@ -16,8 +16,8 @@ from cli.errors import WrongUsageError, tell
 from cli.output import print_result, wants_table
 
 if TYPE_CHECKING:
-    from raftbook.node.config import Config
-    from raftbook.node.rejoin import Rejoin
+    from raftbook.config.cluster import Config
+    from raftbook.maintenance.rejoin import Rejoin
     from raftbook.node.service import NodeService
 
 app = typer.Typer(help="Run a node, add one to a cluster, or rebuild one from its peers.", no_args_is_help=True)
@@ -60,7 +60,7 @@ def start(
     output: options.Output = None,
 ) -> None:
     """Runs one node until SIGTERM or Ctrl-C. It answers all open requests before it stops."""
-    from raftbook.node.runner import run
+    from raftbook.process.node import run
 
     loaded = _loaded(config)
     own_id = _only_node(loaded) if node_id is None else node_id
@@ -81,7 +81,7 @@ def _only_node(config: Config) -> str:
 
 
 def _loaded(config: str | Path) -> Config:
-    from raftbook.node.config_file import load_config
+    from raftbook.config.cluster_file import load_config
 
     return load_config(config, os.environ)
 
@@ -110,7 +110,7 @@ def join(
     node that is gone, this machine takes its place.
     """
     from cli.joining import Wish, first_contact, join_cluster
-    from raftbook.node.runner import require_assertions, run
+    from raftbook.process.node import require_assertions, run
 
     require_assertions()
     with first_contact(Access(url, **credentials)) as (access, invitation):
@@ -161,8 +161,8 @@ def rebuild(
     Nothing is deleted. The node runs inside this command until it has caught up, then stops. Without a majority of its
     peers it stops as well, and is rebuilt when you start it while they run.
     """
-    from raftbook.node.repair import count_voters, set_aside
-    from raftbook.node.runner import require_assertions
+    from raftbook.maintenance.repair import count_voters, set_aside
+    from raftbook.process.node import require_assertions
 
     require_assertions()
     loaded = _loaded(config)
@@ -186,8 +186,8 @@ def start_command(config: str | Path, node_id: str, data_dir: Path | None = None
 
 def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
     """Tells how far the node is. These messages replace its log."""
-    from raftbook.node.logs import LEVEL_VARIABLE
-    from raftbook.node.rejoin import Rejoin
+    from raftbook.logs import LEVEL_VARIABLE
+    from raftbook.maintenance.rejoin import Rejoin
 
     os.environ.setdefault(LEVEL_VARIABLE, "warning")
     return Rejoin(voters, timeout_s=timeout_s, tell=lambda step: tell(f"{node_id}: {step}"))
@@ -195,7 +195,7 @@ def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
 
 def _rejoin(config: Config, node_id: str, data_dir: Path | None, voters: int, timeout_s: float) -> int | None:
     """Runs the node until it has caught up. Returns the index of its state, or None if it was stopped before."""
-    from raftbook.node.runner import run
+    from raftbook.process.node import run
 
     way_back = _way_back(node_id, voters=voters, timeout_s=timeout_s)
     run(config, node_id, data_dir, until=lambda service: way_back.watch(service, time.monotonic()))
@@ -219,8 +219,8 @@ def recover(
     The command is refused while a majority answers. Without --accept-loss, nothing is changed, and you see up to where
     the node has the log.
     """
-    from raftbook.node.repair import vote_alone
-    from raftbook.node.runner import require_assertions
+    from raftbook.maintenance.repair import vote_alone
+    from raftbook.process.node import require_assertions
 
     require_assertions()
     loaded = _loaded(config)

@@ -200,7 +200,7 @@ def one_of(allowed: list[str], field: str = "") -> Callable[[str], str]:
     def parse(value: str) -> str:
         if value in allowed:
             return value
-        from raftbook.json_format.spellings import value_of
+        from raftbook.json_format.typed.spellings import value_of
 
         meant = value_of(field, value)
         if meant not in allowed:
@@ -217,7 +217,7 @@ def amount(field: str) -> Callable[[str], str]:
     """
 
     def parse(value: str) -> str:
-        from raftbook.json_format.spellings import NUMBERS, value_of
+        from raftbook.json_format.typed.spellings import NUMBERS, value_of
 
         return value_of(field if field in NUMBERS else "price", value)
 
@@ -228,7 +228,7 @@ def _plain_number(value: str | float, decimals: int | None = None) -> str | floa
     """The number without marks of thousands, and with a point before its decimals."""
     if not isinstance(value, str) or value.isdecimal():
         return value
-    from raftbook.json_format.typed_numbers import CURRENCY_SIGNS, doubt_about, read_number
+    from raftbook.json_format.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, read_number
 
     if any(sign in value for sign in CURRENCY_SIGNS):
         return value  # A count or a time is not money.
@@ -255,7 +255,7 @@ def whole_number(minimum: int) -> Callable[[str], int]:
 
 def moment(value: str | int) -> int:
     """A parser of times: nanoseconds since the epoch, or ISO 8601 with an offset. Returns nanoseconds."""
-    from raftbook.json_format.iso_times import mistaken_unit, parse_time
+    from raftbook.json_format.typed.iso_times import mistaken_unit, parse_time
 
     text = str(value)
     try:
@@ -271,7 +271,7 @@ def moment(value: str | int) -> int:
 
 def bound(value: str | int) -> int:
     """A parser of the start or the end of a period: as `moment`, or a date. Returns nanoseconds."""
-    from raftbook.json_format.iso_times import parse_bound
+    from raftbook.json_format.typed.iso_times import parse_bound
 
     try:
         return parse_bound(str(value))

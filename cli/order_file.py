@@ -26,8 +26,8 @@ import msgspec
 from cli.errors import WrongUsageError, tell
 from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.json_format import Admit, Json, KeptConditions, command_from_json
-from raftbook.json_format.iso_times import mistaken_unit
-from raftbook.json_format.spellings import respelled
+from raftbook.json_format.typed.iso_times import mistaken_unit
+from raftbook.json_format.typed.spellings import respelled
 from raftbook.order_files import Line, OrderFileReader, with_decided_numbers
 
 if TYPE_CHECKING:

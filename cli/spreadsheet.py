@@ -106,7 +106,7 @@ def _cell(column: str, value: object) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if column in TIME_FIELDS and isinstance(value, int):
-        from raftbook.json_format.iso_times import iso_time
+        from raftbook.json_format.typed.iso_times import iso_time
 
         return iso_time(value)
     return text_cell(str(value)) if column in _TEXTS else str(value)

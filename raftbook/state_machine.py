@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 from librt.strings import BytesWriter, write_i64_be
 
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.journal import TRADES_KEPT
+from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.errors import SnapshotError
 from raftbook.vocabulary import decode_snapshot, encode_snapshot
 from raftbook.vocabulary.event_bytes import EVENTS_VERSION, decode_plain, decode_trade, encode_event, write_array_head

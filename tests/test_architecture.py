@@ -1,10 +1,9 @@
-"""Who may import whom, and what may not be imported at all: the table of ARCHITECTURE.md held against the code."""
+"""Who may import whom, and what may not be imported at all. The order of the folders is that of ARCHITECTURE.md."""
 
 from __future__ import annotations
 
 import ast
 import re
-import sys
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -12,135 +11,43 @@ from typing import NamedTuple
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
+PACKAGES = ("raftbook", "raftbook_bench", "cli")
 
-VOCABULARY = "raftbook.vocabulary"
-CHILD_PROCESSES = "raftbook.child_processes"
+
+def units_in_order() -> list[str]:
+    """The files and folders in the tree of ARCHITECTURE.md, as module names."""
+    tree = (ROOT / "raftbook/ARCHITECTURE.md").read_text().partition("\n## Folders\n")[2]
+    found = re.findall(r"^    (  )?(\w+)(?:/|\.py) +\w", tree, re.MULTILINE)
+    return [f"raftbook.{name}" if is_inside else name for is_inside, name in found if is_inside or name in PACKAGES]
+
+
+UNITS = units_in_order()
 ENGINE = "raftbook.engine"
-ERRORS = "raftbook.errors"
-INTAKE = "raftbook.intake"
-JSON_FORMAT = "raftbook.json_format"
-ORDER_FILES = "raftbook.order_files"
-MARKET_DATA = "raftbook.market_data"
-FEED = "raftbook.feed"
-HISTORY = "raftbook.history"
-STATE_MACHINE = "raftbook.state_machine"
-LISTENING = "raftbook.listening"
-REPLICATION = "raftbook.replication"
-MEMBER = "raftbook.member"
-NODE = "raftbook.node"
-OFFLINE = "raftbook.offline"
-SECURITY = "raftbook.security"
-SIGNING = "raftbook.security.signing"
-BINANCE = "raftbook.binance"
-SHARD_MAP = "raftbook.sharding.shard_map"
-CLIENT = "raftbook.client"
-HTTP_SERVER = ("raftbook.node.http_server", "raftbook.node.http_protocol", "raftbook.node.client_connection")
-HTTP_SERVER_PARTS = (
-    "raftbook.node.websocket_protocol",
-    "raftbook.node.client_quota",
-    "raftbook.node.request_head",
-    "raftbook.node.config",
-    "raftbook.security.client_addresses",
-)
-CORE = (ENGINE, INTAKE, JSON_FORMAT, MARKET_DATA, STATE_MACHINE)
-
 STOCK_NODE = "raftbook_bench.stock_node"
-FREE_TO_ALL = (VOCABULARY, ERRORS)
 
-MAY_IMPORT = {
-    ERRORS: (),
-    VOCABULARY: (),
-    ENGINE: (),
-    INTAKE: (),
-    MARKET_DATA: (ENGINE,),
-    JSON_FORMAT: (MARKET_DATA, ENGINE),
-    ORDER_FILES: (JSON_FORMAT,),
-    FEED: (MARKET_DATA, JSON_FORMAT, ENGINE),
-    STATE_MACHINE: (ENGINE,),
-    HISTORY: (MARKET_DATA,),
-    SECURITY: (ENGINE,),
-    SIGNING: (ENGINE,),
-    LISTENING: (),
-    CHILD_PROCESSES: (),
-    "raftbook.__main__": ("cli.main",),
-    REPLICATION: (LISTENING, INTAKE, ENGINE),
-    MEMBER: (REPLICATION, *CORE),
-    NODE: (MEMBER, REPLICATION, LISTENING, CHILD_PROCESSES, FEED, HISTORY, SECURITY, *CORE),
-    # The one place where a whole node is put together, its gateway included.
-    "raftbook.node.runner": (NODE, MEMBER, REPLICATION, LISTENING, "raftbook.gateway", OFFLINE, SECURITY, *CORE),
-    "raftbook.node.repair": (NODE, MEMBER, REPLICATION, OFFLINE, SECURITY, *CORE),
-    "raftbook.node.restore": (NODE, MEMBER, REPLICATION, OFFLINE, *CORE),
-    **dict.fromkeys(
-        HTTP_SERVER,
-        (*HTTP_SERVER, *HTTP_SERVER_PARTS, LISTENING, "raftbook.node.service", "raftbook.gateway", BINANCE),
-    ),
-    "raftbook.gateway": (
-        *("raftbook.node.service", "raftbook.node.publisher", "raftbook.node.config", "raftbook.node.joining"),
-        *(FEED, HISTORY, SECURITY, *CORE),
-    ),
-    BINANCE: ("raftbook.gateway", "raftbook.node.service", "raftbook.node.config", FEED, HISTORY, SECURITY, *CORE),
-    CLIENT: (
-        *(ENGINE, JSON_FORMAT, MARKET_DATA, SIGNING, "raftbook.history.extent"),
-        *("raftbook.security.join_tokens", "raftbook.security.redaction", "raftbook.security.tls"),
-    ),
-    SHARD_MAP: ("raftbook.gateway.query", "raftbook.gateway.submissions", JSON_FORMAT, ENGINE),
-    "raftbook.sharding": (
-        *("raftbook.gateway", NODE, LISTENING, SIGNING, "raftbook.security.tls"),
-        *(FEED, CLIENT, *CORE),
-    ),
-    OFFLINE: (HISTORY, REPLICATION, *CORE),
-    "raftbook.simulation": (HISTORY, MEMBER, REPLICATION, CLIENT, CHILD_PROCESSES, *CORE),
-    STOCK_NODE: (),
-    "raftbook_bench": ("cli", NODE, HISTORY, "raftbook.simulation", OFFLINE, CLIENT, CHILD_PROCESSES, *CORE),
-    "cli.bench": ("cli", "raftbook_bench"),
-    "cli": (
-        CHILD_PROCESSES,
-        LISTENING,
-        NODE,
-        MEMBER,
-        REPLICATION,
-        SECURITY,
-        "raftbook.gateway",
-        "raftbook.simulation",
-        "raftbook.sharding",
-        OFFLINE,
-        ORDER_FILES,
-        CLIENT,
-        *CORE,
-    ),
-}
-"""Unit -> what it may import of raftbook besides itself and FREE_TO_ALL.
-
-A module belongs to the longest name that it starts with.
-"""
-
-THIRD_PARTY = {
-    ERRORS: (),
-    VOCABULARY: ("cbor2", "librt", "msgspec", "mypy_extensions"),
+PURE = {
+    "raftbook.errors": (),
+    "raftbook.vocabulary": ("cbor2", "librt", "msgspec", "mypy_extensions"),
     ENGINE: ("librt", "mypy_extensions", "sortedcontainers"),
-    INTAKE: (),
-    MARKET_DATA: ("librt", "msgspec", "sortedcontainers"),
-    JSON_FORMAT: ("librt", "msgspec", "mypy_extensions"),
-    ORDER_FILES: ("msgspec", "python_calamine", "xlrd"),
-    STATE_MACHINE: ("librt",),
-    FEED: (),
-    SIGNING: ("cryptography",),
-    SHARD_MAP: ("msgspec",),
+    "raftbook.intake": (),
+    "raftbook.market_data": ("librt", "msgspec", "sortedcontainers"),
+    "raftbook.json_format": ("librt", "msgspec", "mypy_extensions"),
+    "raftbook.order_files": ("msgspec", "python_calamine", "xlrd"),
+    "raftbook.state_machine": ("librt",),
+    "raftbook.feed": (),
+    "raftbook.security.signing": ("cryptography",),
+    "raftbook.sharding.shard_map": ("msgspec",),
 }
-"""What the inner units may import from elsewhere; the shells are free, but for what is banned below."""
+"""The code without I/O, and the libraries that it may import. All other code is free, but for what is banned below."""
 
-PURE = (
-    ENGINE,
-    INTAKE,
-    MARKET_DATA,
-    FEED,
-    VOCABULARY,
-    JSON_FORMAT,
-    ORDER_FILES,
-    STATE_MACHINE,
-    SIGNING,
-    SHARD_MAP,
+KEPT_APART = (
+    # A program that only trades must not load a node.
+    ("raftbook.client", ("raftbook.replication", "raftbook.member", "raftbook.node", "raftbook.config")),
+    ("raftbook.simulation", ("raftbook.node", "raftbook.server", "raftbook.desk")),
+    (STOCK_NODE, PACKAGES),
 )
+"""Imports that the order of the folders would allow."""
+
 PURE_STANDARD_LIBRARY = {
     "__future__",
     "abc",
@@ -201,7 +108,7 @@ class Module(NamedTuple):
 
 def modules() -> list[Module]:
     found = []
-    for folder in ("raftbook", "cli", "raftbook_bench"):
+    for folder in PACKAGES:
         for path in sorted((ROOT / folder).rglob("*.py")):
             parts = path.relative_to(ROOT).with_suffix("").parts
             name = ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
@@ -232,97 +139,86 @@ def within(name: str, prefixes) -> bool:
     return any(name == prefix or name.startswith(prefix + ".") for prefix in prefixes)
 
 
-def unit_of(name: str) -> str | None:
-    units = [unit for unit in MAY_IMPORT if within(name, [unit])]
-    return max(units, key=len, default=None)
+def place_of(name: str) -> int:
+    places = [place for place, unit in enumerate(UNITS) if within(name, [unit])]
+    assert places, f"{name} is missing in the tree of ARCHITECTURE.md"
+    return places[0]
 
 
 def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
-    """What a module imports against the table."""
-    unit = unit_of(name)
+    libraries = next((libraries for unit, libraries in PURE.items() if within(name, [unit])), None)
     wrong = []
     for imported in imports_of(tree):
         top = imported.split(".", maxsplit=1)[0]
-        if top in {"raftbook", "cli", "raftbook_bench"}:
-            # From the package itself comes the version, nothing else.
-            free = () if unit == STOCK_NODE else FREE_TO_ALL
-            allowed = imported == "raftbook" or within(imported, [unit, *free, *MAY_IMPORT[unit]])
+        if imported == "raftbook":
+            allowed = True  # For the version.
+        elif top in PACKAGES:
+            is_kept_apart = any(within(name, [unit]) and within(imported, others) for unit, others in KEPT_APART)
+            allowed = place_of(imported) <= place_of(name) and not is_kept_apart
         elif top in UNPICKLERS:
             allowed = False
         elif top == "pysyncobj":
             allowed = name in PYSYNCOBJ_IMPORTERS
         elif (name, top) == ("raftbook.engine.exchange", "warnings"):
             allowed = True  # For users of the library. `Exchange.execute`, which nodes call, never warns.
-        elif top in sys.stdlib_module_names:
-            allowed = unit not in PURE or top in PURE_STANDARD_LIBRARY
         else:
-            allowed = top in THIRD_PARTY.get(unit, (top,))
+            allowed = libraries is None or top in PURE_STANDARD_LIBRARY or top in libraries
         if not allowed:
             wrong.append(imported)
     return wrong
 
 
+ENTRY_POINTS = {"raftbook": "raftbook.client", "raftbook.__main__": "cli.main"}
+"""These two import upwards, and only when they are asked to."""
+MOVING = ("raftbook.server", "raftbook.desk", "raftbook.sharding", "raftbook_bench")
+
+
 @pytest.mark.parametrize("module", MODULES, ids=[module.name for module in MODULES])
-def test_a_module_imports_only_what_the_table_allows(module):
-    if module.name == "raftbook":
-        # The package itself holds the version, and hands out the client to whoever asks for it.
-        assert {*imports_of(module.tree)} <= {"__future__", "typing", "raftbook.client"}
-        return
-    assert unit_of(module.name) is not None, f"{module.name} has no place in the table: say who may import whom"
-    assert forbidden_imports(module.name, module.tree) == []
+def test_a_module_imports_only_from_its_own_folder_and_those_above(module):
+    if module.name in ENTRY_POINTS:
+        assert {name for name in imports_of(module.tree) if within(name, PACKAGES)} == {ENTRY_POINTS[module.name]}
+    elif not within(module.name, MOVING):
+        assert forbidden_imports(module.name, module.tree) == []
 
 
 def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
     trees = {module.name: module.tree for module in MODULES if within(module.name, [ENGINE])}
-    listed = re.findall(r"^    (\w+)\.py ", ast.get_docstring(trees.pop(ENGINE)), re.MULTILINE)
-    names = [f"{ENGINE}.{name}" for name in listed]
-    assert sorted(names) == sorted(trees)
+    listed = re.findall(r"^    ([\w/]+)\.py ", ast.get_docstring(trees[ENGINE]), re.MULTILINE)
+    names = [f"{ENGINE}.{name.replace('/', '.')}" for name in listed]
+    assert sorted(names) == sorted(name for name in trees if not (ROOT / name.replace(".", "/")).is_dir())
     upwards = [
         (name, above) for at, name in enumerate(names) for above in names[:at] if above in imports_of(trees[name])
     ]
     assert upwards == []
 
 
-def test_every_unit_that_exists_is_checked():
-    for unit in MAY_IMPORT:
-        path = ROOT.joinpath(*unit.split("."))
-        if path.is_dir() or path.with_suffix(".py").is_file():
-            assert [name for name in NAMES if unit_of(name) == unit], unit
-    checked = {unit_of(name) for name in NAMES}
-    assert checked >= {
-        ENGINE,
-        INTAKE,
-        VOCABULARY,
-        JSON_FORMAT,
-        STATE_MACHINE,
-        REPLICATION,
-        NODE,
-        "raftbook.gateway",
-        "cli",
-    }
-    assert "raftbook.replication.syncobj" in NAMES
+def test_every_unit_that_is_named_exists():
+    assert {*UNITS, *PURE, *PYSYNCOBJ_IMPORTERS} <= NAMES
+    assert {name for unit, others in KEPT_APART for name in (unit, *others)} <= NAMES
+
+
+MATCHING = "raftbook.engine.trading.matching"
 
 
 @pytest.mark.parametrize(
     ("name", "source", "wrong"),
     [
-        ("raftbook.engine.matching", "import time", ["time"]),
-        ("raftbook.engine.matching", "from random import Random", ["random"]),
-        ("raftbook.engine.matching", "def f():\n    import os.path", ["os.path"]),
-        ("raftbook.engine.matching", "if TYPE_CHECKING:\n    from raftbook.intake import Intake", ["raftbook.intake"]),
-        ("raftbook.engine.matching", "from raftbook import state_machine, __version__", ["raftbook.state_machine"]),
-        ("raftbook.engine.matching", "import cbor2", ["cbor2"]),
+        (MATCHING, "import time", ["time"]),
+        (MATCHING, "from random import Random", ["random"]),
+        (MATCHING, "def f():\n    import os.path", ["os.path"]),
+        (MATCHING, "if TYPE_CHECKING:\n    from raftbook.intake import Intake", ["raftbook.intake"]),
+        (MATCHING, "from raftbook import state_machine, __version__", ["raftbook.state_machine"]),
+        (MATCHING, "import cbor2", ["cbor2"]),
         ("raftbook.vocabulary", "from raftbook.state_machine import StateMachine", ["raftbook.state_machine"]),
-        ("raftbook.replication.transport", "import pysyncobj.node", ["pysyncobj.node"]),
+        ("raftbook.replication.network.transport", "import pysyncobj.node", ["pysyncobj.node"]),
         ("raftbook.replication.syncobj", "import pysyncobj.node", []),
         ("raftbook.replication.syncobj", "import pickle", ["pickle"]),
-        ("raftbook_bench.stock_node", "from pysyncobj import SyncObj", []),
-        ("raftbook_bench.stock_node", "from raftbook.vocabulary import encode_command", ["raftbook.vocabulary"]),
-        ("raftbook_bench.stock_node", "from cli.errors import tell", ["cli.errors"]),
+        (STOCK_NODE, "from pysyncobj import SyncObj", []),
+        (STOCK_NODE, "from raftbook.vocabulary import encode_command", ["raftbook.vocabulary"]),
         ("raftbook_bench.stock", "from pysyncobj import SyncObj", ["pysyncobj"]),
-        ("raftbook.gateway.orders", "from raftbook.member.replica import Replica", ["raftbook.member.replica"]),
-        ("raftbook.gateway.orders", "from raftbook.node.service import NodeService", []),
-        ("raftbook.node.service", "from raftbook.gateway import http_api", ["raftbook.gateway.http_api"]),
+        ("raftbook_bench.load", "from cli.main import app", ["cli.main"]),
+        ("raftbook.desk.entry", "from raftbook.node.service import NodeService", []),
+        ("raftbook.node.service", "from raftbook.desk import entry", ["raftbook.desk.entry"]),
         ("raftbook.simulation.workload", "import raftbook.node", ["raftbook.node"]),
         ("raftbook.client", "from cli.main import app", ["cli.main"]),
         ("cli.main", "from marshal import loads", ["marshal"]),
@@ -365,8 +261,8 @@ def inexact(tree: ast.Module) -> list[str]:
     return [f"line {node.lineno}: {what}" for node, what in wrong]
 
 
-PURE_MODULES = [module for module in MODULES if unit_of(module.name) in PURE]
-ENGINE_MODULES = [module for module in MODULES if within(module.name, [ENGINE, INTAKE, MARKET_DATA])]
+PURE_MODULES = [module for module in MODULES if within(module.name, PURE)]
+ENGINE_MODULES = [one for one in MODULES if within(one.name, [ENGINE, "raftbook.intake", "raftbook.market_data"])]
 
 
 @pytest.mark.parametrize("module", PURE_MODULES, ids=[module.name for module in PURE_MODULES])

@@ -9,7 +9,7 @@ import pytest
 from cli import options
 from raftbook.client.arguments import as_document, times
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.iso_times import parse_bound
+from raftbook.json_format.typed.iso_times import parse_bound
 
 MIDNIGHT = 1_795_996_800 * 10**9
 """2026-11-30 in UTC."""

@@ -18,7 +18,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import fields
 
-from raftbook.gateway import answers as gateway
+from raftbook.doors.v1.http import answers as gateway
 from raftbook.json_format import answers
 from raftbook.vocabulary.types import EventKind, OrderStatus, OrderType, Role, Side, TimeInForce, TradingStatus
 

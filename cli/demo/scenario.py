@@ -21,7 +21,7 @@ from cli.demo.traders import BATCH, Ledger, Trader
 from cli.local_cluster import ACME, LocalCluster, are_free
 from cli.order_file import read_commands
 from raftbook.client import RaftbookClient
-from raftbook.node.config import LimitsConfig
+from raftbook.config.cluster import LimitsConfig
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Command, Deposit, NewOrder
 from raftbook.vocabulary.types import Number

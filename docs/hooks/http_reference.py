@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import httpx
 
-from raftbook.gateway.http_api import make_app
-from raftbook.gateway.problem_codes import REFUSALS
+from raftbook.doors.v1.door import make_app
+from raftbook.doors.v1.http.problem_codes import REFUSALS
 from raftbook.vocabulary.types import Reason
 from tests.support.direct_service import DirectService
 

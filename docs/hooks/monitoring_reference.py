@@ -11,7 +11,7 @@ from typing import Any, Final
 import httpx
 import yaml
 
-from raftbook.gateway.http_api import make_app
+from raftbook.doors.v1.door import make_app
 from raftbook.node.measurements import Measurements, NodeFigures
 from raftbook.node.status import NodeStatus
 from tests.support.direct_service import DirectService

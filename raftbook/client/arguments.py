@@ -11,7 +11,7 @@ from urllib.parse import quote
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
 from raftbook.json_format.forms import FORMS
-from raftbook.json_format.iso_times import parse_bound, parse_time
+from raftbook.json_format.typed.iso_times import parse_bound, parse_time
 from raftbook.vocabulary.commands import Command
 
 CommandLike: TypeAlias = "Command | Mapping[str, object]"

@@ -14,7 +14,7 @@ A command that a node refused to take (busy, draining, not caught up, disk full)
 next node. No copy goes to a cluster with another id: every request names the id (http.py), and such a cluster refuses it.
 
 All copies of a command have the same `not_after`, which is set before the first is sent. So once one copy is refused, no
-later copy is accepted (raftbook/engine/refused_orders.py), and after that time no copy is executed. The client counts it
+later copy is accepted (raftbook/engine/state/refused_orders.py), and after that time no copy is executed. The client counts it
 from the time at which it got the command, by the cluster's time (authentication.py). A `not_after` of the user's own stays.
 """  # noqa: E501 (a table's rows are its lines)
 

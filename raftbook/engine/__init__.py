@@ -7,34 +7,36 @@ the same state and the same events, on any machine and in any year. Time is the 
 
 Each file imports only files that stand below it:
 
-    exchange.py         executes an entry: expiries, commands, indications; and reads the state
-    snapshot.py         the state as plain values, and back
-    invariants.py       what always holds, as a check of the whole state
-    trading_status.py   instruments, their fees and status, the end of an auction
-    controls.py         accounts that are blocked, and `cancel_after`
-    funds.py            commands about assets, transfers and credit
-    api_keys.py         commands about API keys
-    nodes.py            which nodes belong to the cluster, and which of them should vote
-    orders.py           executes commands about orders: recognizes repeated ones, checks them, carries them out
-    validation.py       converts a command to the instrument's integer units, or says why it is refused
-    auction.py          the one price for a whole gathered book, and the trades at it
-    triggers.py         stops: they wait for a price, are elected, and run as arriving orders
-    matching.py         price-time matching: the one place where an order trades with the book
-    self_trade.py       what happens where an order meets one of its own account
-    settlement.py       whether an order is paid for, and what a trade moves
-    limits.py           the limits of an instrument: quantities, notional, price band, protection
-    state.py            what the exchange knows: books, accounts, funds, keys, nodes, refusals
-    journal.py          stamps and collects the events
-    request.py          a command about an order, read where it stands in the log
-    registry.py         every order that is known, by its id, and the live ones by account
-    closed_orders.py    orders that have ended, and how long they are known
-    refused_orders.py   refused new orders, so that no copy of one is accepted later
-    expiry.py           which orders end at which moment of log time
-    order_book.py       sides of price levels: O(1) to add, cancel and find the best
-    ranks.py            the order of the levels of a side
-    order.py            one order, the queue at its price, and its account
-    listing.py          the units, assets and fees of an instrument
-    amounts.py          whether an amount fits 64 bits; refusals
+    exchange.py                 executes an entry: expiries, commands, indications; and reads the state
+    snapshot.py                 the state as plain values, and back
+    invariants.py               what always holds, as a check of the whole state
+    trading_status.py           instruments, their fees and status, the end of an auction
+    controls.py                 accounts that are blocked, and `cancel_after`
+    funds.py                    commands about assets, transfers and credit
+    api_keys.py                 commands about API keys
+    nodes.py                    which nodes belong to the cluster, and which of them should vote
+    order_commands.py           commands about orders: recognizes repeated ones, checks them, carries them out
+
+    trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
+    trading/auction.py          the one price for a whole gathered book, and the trades at it
+    trading/triggers.py         stops: they wait for a price, are elected, and run as arriving orders
+    trading/matching.py         price-time matching: the one place where an order trades with the book
+    trading/self_trade.py       what happens where an order meets one of its own account
+    trading/settlement.py       whether an order is paid for, and what a trade moves
+    trading/limits.py           the limits of an instrument: quantities, notional, price band, protection
+
+    state/state.py              what the exchange knows: books, accounts, funds, keys, nodes, refusals
+    state/event_writer.py       stamps and collects the events
+    state/request.py            a command about an order, read where it stands in the log
+    state/registry.py           every order that is known, by its id, and the live ones by account
+    state/closed_orders.py      orders that have ended, and how long they are known
+    state/refused_orders.py     refused new orders, so that no copy of one is accepted later
+    state/expiry.py             which orders end at which moment of log time
+    state/order_book.py         sides of price levels: O(1) to add, cancel and find the best
+    state/ranks.py              the order of the levels of a side
+    state/order.py              one order, the queue at its price, and its account
+    state/listing.py            the units, assets and fees of an instrument
+    state/amounts.py            whether an amount fits 64 bits; refusals
 
 The way of a new order, which is the way through the code:
 

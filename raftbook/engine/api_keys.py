@@ -1,7 +1,7 @@
 """What becomes of each command about API keys.
 
 The exchange keeps the keys, so that all nodes have the same ones, but does not use them itself. The node that receives
-a request checks who signed it, and what the key allows (gateway/access.py).
+a request checks who signed it, and what the key allows (desk/access.py).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason, Role
 
 if TYPE_CHECKING:
-    from raftbook.engine.state import State
+    from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CreateKey, RevokeKey
 
 

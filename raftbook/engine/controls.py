@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.orders import end_order
+from raftbook.engine.order_commands import end_order
 from raftbook.vocabulary.codes import ACCOUNT_CHANGED, BLOCKED, CANCELED
 from raftbook.vocabulary.types import MAX_INTEGER, Reason
 
 if TYPE_CHECKING:
-    from raftbook.engine.state import State
+    from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CancelAfter, SetAccountStatus
     from raftbook.vocabulary.records import AccountRecord
 

@@ -18,15 +18,15 @@ from warnings import warn
 from mypy_extensions import mypyc_attr
 
 from raftbook.engine.api_keys import create_key, revoke_key
-from raftbook.engine.auction import indication
 from raftbook.engine.controls import cancel_after, cancel_due_accounts, set_account_status
 from raftbook.engine.funds import add_asset, set_credit, transfer
 from raftbook.engine.invariants import check_state
 from raftbook.engine.nodes import add_node, promote_node, remove_node
-from raftbook.engine.order import Order
-from raftbook.engine.orders import cancel_all, cancel_order, end_order, new_order, replace_order
+from raftbook.engine.order_commands import cancel_all, cancel_order, end_order, new_order, replace_order
 from raftbook.engine.snapshot import restore_into, take_snapshot
-from raftbook.engine.state import State
+from raftbook.engine.state.order import Order
+from raftbook.engine.state.state import State
+from raftbook.engine.trading.auction import indication
 from raftbook.engine.trading_status import add_instrument, set_fees, set_status, uncross_auction
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary import decode_command, encode_command

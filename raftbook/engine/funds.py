@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.amounts import Refusal, decimal_text
-from raftbook.engine.closed_orders import KEPT_IN_ALL
-from raftbook.engine.listing import Balance
+from raftbook.engine.state.amounts import Refusal, decimal_text
+from raftbook.engine.state.closed_orders import KEPT_IN_ALL
+from raftbook.engine.state.listing import Balance
 from raftbook.vocabulary.codes import (
     ACCOUNT_CHANGED,
     ASSET_ADDED,
@@ -34,7 +34,7 @@ from raftbook.vocabulary.types import (
 )
 
 if TYPE_CHECKING:
-    from raftbook.engine.state import State
+    from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import AddAsset, SetCredit
 
 MoneyCommand = Deposit | Withdraw | Transfer

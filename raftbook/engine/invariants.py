@@ -10,11 +10,11 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
-from raftbook.engine.auction import indication
 from raftbook.engine.nodes import addresses_of
-from raftbook.engine.order import Order
-from raftbook.engine.order_book import Ladder
-from raftbook.engine.refused_orders import content_of
+from raftbook.engine.state.order import Order
+from raftbook.engine.state.order_book import Ladder
+from raftbook.engine.state.refused_orders import content_of
+from raftbook.engine.trading.auction import indication
 from raftbook.vocabulary.codes import (
     AUCTION,
     BUY,
@@ -53,11 +53,11 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.order import Account, PriceLevel
-    from raftbook.engine.order_book import OrderBook
-    from raftbook.engine.refused_orders import RefusedOrdersOfAccount
-    from raftbook.engine.registry import OrderRegistry
-    from raftbook.engine.state import State
+    from raftbook.engine.state.order import Account, PriceLevel
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.refused_orders import RefusedOrdersOfAccount
+    from raftbook.engine.state.registry import OrderRegistry
+    from raftbook.engine.state.state import State
 
 
 def check_state(state: State) -> None:

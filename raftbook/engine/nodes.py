@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from raftbook.engine.state import State
+    from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import AddNode, PromoteNode, RemoveNode
 
 _TOO_MANY_VOTERS: Final = f"{MOST_VOTERS} nodes have a vote or are to get one; remove one of them first"

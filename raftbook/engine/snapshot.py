@@ -17,9 +17,9 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from raftbook.engine.invariants import check_state
-from raftbook.engine.listing import Fees
-from raftbook.engine.order import OrderRequest, order_of
-from raftbook.engine.triggers import await_trigger
+from raftbook.engine.state.listing import Fees
+from raftbook.engine.state.order import OrderRequest, order_of
+from raftbook.engine.trading.triggers import await_trigger
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.codes import AUCTION, BUY, IOC, NONE, OPEN, UNTRIGGERED
 from raftbook.vocabulary.event_bytes import encode_plain
@@ -42,11 +42,11 @@ from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from raftbook.engine.order import Order, PriceLevel
-    from raftbook.engine.order_book import OrderBook
-    from raftbook.engine.refused_orders import RefusedOrder
-    from raftbook.engine.registry import OrderRegistry
-    from raftbook.engine.state import ApiKeys, State
+    from raftbook.engine.state.order import Order, PriceLevel
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.refused_orders import RefusedOrder
+    from raftbook.engine.state.registry import OrderRegistry
+    from raftbook.engine.state.state import ApiKeys, State
     from raftbook.vocabulary.snapshot_rows import BookRow, KeyRow, PlainValue
 
 _T = TypeVar("_T")

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.amounts import Refusal
-from raftbook.engine.auction import uncross
-from raftbook.engine.limits import fees_of, instrument_of
-from raftbook.engine.listing import Fees
-from raftbook.engine.triggers import run_elected_stops
+from raftbook.engine.state.amounts import Refusal
+from raftbook.engine.state.listing import Fees
+from raftbook.engine.trading.auction import uncross
+from raftbook.engine.trading.limits import fees_of, instrument_of
+from raftbook.engine.trading.triggers import run_elected_stops
 from raftbook.vocabulary.codes import AUCTION, CLOSED, TRADING
 from raftbook.vocabulary.types import POWERS_OF_TEN, Reason
 
 if TYPE_CHECKING:
-    from raftbook.engine.order_book import OrderBook
-    from raftbook.engine.state import State
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import AddInstrument, SetFees, SetStatus, Uncross
     from raftbook.vocabulary.records import Instrument
 

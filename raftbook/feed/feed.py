@@ -11,7 +11,7 @@ from collections import Counter, deque
 from collections.abc import Iterator, Mapping
 
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.order_book import OrderBook
+from raftbook.engine.state.order_book import OrderBook
 from raftbook.errors import SequenceGapError
 from raftbook.feed.accounts import accounts_with_money, events_by_account
 from raftbook.feed.symbol_feed import FORGOTTEN_BATCHES, MOST_RESTING_ORDERS, WAITING_EVENTS, FeedUpdate, SymbolFeed

@@ -30,6 +30,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftbook.errors import SequenceGapError
+from raftbook.file_names import HISTORY_NAME
 from raftbook.history.confirmation import Doubt
 from raftbook.history.extent import Span
 from raftbook.history.items import place_of
@@ -59,7 +60,6 @@ from raftbook.history.messages import (
 from raftbook.history.questions import Items, Steps, answer
 from raftbook.history.spool import Spool
 from raftbook.history.store import DamagedFileError, Store, decompress, refusing_damage
-from raftbook.vocabulary.file_names import HISTORY_NAME
 
 _COPY_NAME: Final = "copy.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20

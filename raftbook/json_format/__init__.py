@@ -1,13 +1,12 @@
 """The JSON of commands, events, orders, reports and books, as everyone outside sees it, and back.
 
     commands     JSON -> commands, with errors that name the field, the problem and what is expected
-    spellings    other names and values that people use for the fields of an order
+    typed/       numbers, times and names of fields as people type them
     forms        the JSON object of each command, as msgspec decodes it
     form_reader  such an object -> its command
     fields       checks the values of its fields
     admission    conditions that a node checks before a command enters the log
     numbers      exact decimal numbers
-    iso_times    times as text
     asset_units  what the decimals of an asset mean for totals and fees
     report_text  events, orders and reports: their bytes -> JSON
     pieces       numbers and texts as JSON, and JSON that is remembered

@@ -26,7 +26,7 @@ from raftbook.json_format.fields import expected_of, invalid
 from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import FORMS, OPERATIONS, Admit, Form
 from raftbook.json_format.numbers import shown
-from raftbook.json_format.spellings import respelled
+from raftbook.json_format.typed.spellings import respelled
 from raftbook.vocabulary.commands import COMMANDS, AddInstrument, Command
 
 MAX_COMMAND_JSON_BYTES: Final = 16_384

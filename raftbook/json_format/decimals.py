@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from raftbook.json_format.currency_signs import split_signs, without_signs
 from raftbook.json_format.fields import DEFAULT_ACCOUNT
-from raftbook.json_format.typed_numbers import doubt_about, read_number
+from raftbook.json_format.typed.currency_signs import split_signs, without_signs
+from raftbook.json_format.typed.typed_numbers import doubt_about, read_number
 
 if TYPE_CHECKING:
     from raftbook.engine.exchange import Exchange

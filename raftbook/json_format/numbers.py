@@ -10,7 +10,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from raftbook.json_format.typed_numbers import doubt_about
+from raftbook.json_format.typed.typed_numbers import doubt_about
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
 
 MAX_NUMBER_CHARACTERS: Final = 64

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from librt.strings import BytesWriter, write_i64_le
 
-from raftbook.engine.order import PriceLevel
-from raftbook.engine.order_book import OrderBook
+from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.state.order_book import OrderBook
 from raftbook.market_data.order_fold import KnownOrder
 from raftbook.market_data.symbol_fold import SymbolFold
 from raftbook.market_data.symbol_market import SymbolMarket

@@ -1,11 +1,11 @@
-"""The cluster of a member, and which of its peers belong to another. replication/binding.py has the rules."""
+"""The cluster of a member, and which of its peers belong to another. replication/network/binding.py has the rules."""
 
 from __future__ import annotations
 
 from raftbook.errors import DataFolderError, ProtocolError
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.binding import decode_cluster_id, why_apart
-from raftbook.replication.messages import CLUSTER_ID_VERSION, Binding, ClusterNotice, Hello, PeerTransport
+from raftbook.replication.network.binding import decode_cluster_id, why_apart
+from raftbook.replication.network.messages import CLUSTER_ID_VERSION, Binding, ClusterNotice, Hello, PeerTransport
 from raftbook.state_machine import StateMachine
 
 

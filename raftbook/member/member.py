@@ -38,10 +38,10 @@ from raftbook.member.releases import BEFORE_LEVELS, check_level, why_not
 from raftbook.member.replica import Replica, ReplicaObserver
 from raftbook.member.room import Room
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.binding import ID_LEVEL, new_cluster_id
 from raftbook.replication.guard import log_conflict
 from raftbook.replication.membership import Step, is_majority, next_step
-from raftbook.replication.messages import (
+from raftbook.replication.network.binding import ID_LEVEL, new_cluster_id
+from raftbook.replication.network.messages import (
     CLUSTER_ID_VERSION,
     RELEASE_VERSION,
     WALL_CLOCK_VERSION,
@@ -62,7 +62,7 @@ from raftbook.replication.messages import (
 from raftbook.replication.ordered_log import LogStatus, RaftSettings, StateReplica
 from raftbook.replication.raft_node import RaftNode
 from raftbook.replication.sequencer import Sequencer, SequencerLimits
-from raftbook.replication.storage_space import DEFAULT_MARGIN_BYTES, StorageFigures
+from raftbook.replication.storage.storage_space import DEFAULT_MARGIN_BYTES, StorageFigures
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.command_bytes import first_level

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from raftbook.errors import NotEnabledError
-from raftbook.replication.messages import Release
+from raftbook.replication.network.messages import Release
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import FIRST_LEVELS, Command
 from raftbook.vocabulary.types import NEWEST_LEVEL

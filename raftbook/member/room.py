@@ -16,7 +16,7 @@ from typing import Final
 
 from raftbook.errors import StorageFullError
 from raftbook.replication.membership import Voters
-from raftbook.replication.storage_space import StorageFigures, reserve_file_bytes
+from raftbook.replication.storage.storage_space import StorageFigures, reserve_file_bytes
 
 _MIB: Final = 1024 * 1024
 _HYSTERESIS: Final = 8

@@ -10,16 +10,16 @@ from typing import Final
 import msgspec
 
 from raftbook.errors import LogConflictError, SnapshotError, StateDivergedError
+from raftbook.file_names import CONFLICT_NAME, EVIDENCE_NAME, REBUILT_NAME
 from raftbook.member.digest_comparison import Difference
-from raftbook.replication.binding import decode_binding, encode_binding, successor_of
-from raftbook.replication.disk import Disk, Durability, FileDisk
 from raftbook.replication.journal import Journal
 from raftbook.replication.membership import Voters, encode_voters
-from raftbook.replication.messages import Binding
-from raftbook.replication.snapshot_store import SnapshotStore
-from raftbook.replication.write_ahead_log import SEGMENT_SIZE_BYTES, Identity, WriteAheadLog
+from raftbook.replication.network.binding import decode_binding, encode_binding, successor_of
+from raftbook.replication.network.messages import Binding
+from raftbook.replication.storage.disk import Disk, Durability, FileDisk
+from raftbook.replication.storage.snapshot_store import SnapshotStore
+from raftbook.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES, Identity, WriteAheadLog
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME, REBUILT_NAME
 
 EVIDENCE_STATE_NAME: Final = "state-diverged.state"
 """The state as the node had it in memory then, encoded as in a snapshot."""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final, NoReturn
 
 from raftbook.errors import NotReadyError, StateDivergedError, StorageError
-from raftbook.node.logs import traceback_of
+from raftbook.logs import traceback_of
 
 CHILD_DONE: Final = 0
 CHILD_FAILED: Final = 1

@@ -44,7 +44,7 @@ from raftbook.history.messages import (
     frame,
 )
 from raftbook.history.questions import Items, Question
-from raftbook.node.logs import traceback_of
+from raftbook.logs import traceback_of
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.execution import EntryResult

@@ -22,7 +22,7 @@ from raftbook.history.messages import Missing
 from raftbook.history.questions import FindItems, Items
 from raftbook.history.store import compress
 from raftbook.node.history_keeper import HistoryKeeper
-from raftbook.replication.messages import HISTORY_VERSION, Hello, HistoryPage, HistoryRequest, PeerTransport
+from raftbook.replication.network.messages import HISTORY_VERSION, Hello, HistoryPage, HistoryRequest, PeerTransport
 from raftbook.state_machine import StateMachine
 
 _log = get_logger()

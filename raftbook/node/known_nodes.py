@@ -13,12 +13,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftbook.config.cluster import Address, Config, parse_address
 from raftbook.errors import ConfigError, StorageFullError
-from raftbook.node.config import Address, Config, parse_address
-from raftbook.replication.disk import Disk
-from raftbook.replication.messages import Binding
+from raftbook.file_names import NODES_NAME
+from raftbook.replication.network.messages import Binding
+from raftbook.replication.storage.disk import Disk
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.file_names import NODES_NAME
 from raftbook.vocabulary.records import NodeRecord
 
 _NEW_FILE_NAME: Final = f"{NODES_NAME}.new"

@@ -16,8 +16,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
-from raftbook.replication.storage_space import DiskWatch, StorageFigures
-from raftbook.replication.write_ahead_log import Batch, WriteAheadLog
+from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
+from raftbook.replication.storage.write_ahead_log import Batch, WriteAheadLog
 
 
 class _Calls:

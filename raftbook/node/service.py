@@ -23,6 +23,7 @@ from prometheus_client.core import Metric
 from structlog import get_logger
 
 from raftbook import __version__
+from raftbook.config.cluster import Config
 from raftbook.errors import (
     BusyError,
     LogConflictError,
@@ -35,13 +36,13 @@ from raftbook.errors import (
     StorageFullError,
 )
 from raftbook.feed import Feed
+from raftbook.file_names import HISTORY_FOLDER
 from raftbook.history.messages import Settings as HistorySettings
 from raftbook.intake import IntakeLimits
 from raftbook.member.digest_comparison import Difference
 from raftbook.member.member import REPORT_S, HeardReport, Member, MemberSettings
 from raftbook.member.releases import check_level
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.config import Config
 from raftbook.node.event_log import (
     ClockLog,
     LeadershipLog,
@@ -64,7 +65,7 @@ from raftbook.node.pulse import Pulse, StallMeter, milliseconds
 from raftbook.node.snapshots import NodeSnapshots, SnapshotWriter
 from raftbook.node.status import NodeStatus, PeerStatus, peer_status
 from raftbook.replication.membership import is_majority
-from raftbook.replication.messages import (
+from raftbook.replication.network.messages import (
     AppendReply,
     Binding,
     ClusterNotice,
@@ -76,15 +77,14 @@ from raftbook.replication.messages import (
     Release,
     SnapshotChunk,
 )
+from raftbook.replication.network.transport import TcpPeerTransport
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
-from raftbook.replication.storage_space import DiskWatch, StorageFigures
-from raftbook.replication.transport import TcpPeerTransport
+from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, Tick
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.file_names import HISTORY_FOLDER
 from raftbook.vocabulary.records import NodeRecord
 from raftbook.vocabulary.types import NEWEST_LEVEL
 

@@ -22,8 +22,8 @@ from raftbook.member.member import Member
 from raftbook.node.forked_child import CHILD_DIVERGED, CHILD_DONE, fork_child
 from raftbook.node.log_writer import LogWriter
 from raftbook.node.pulse import StallMeter, milliseconds
-from raftbook.replication.snapshot_store import SnapshotInfo, SnapshotStore
 from raftbook.replication.snapshot_transfer import Installation
+from raftbook.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore
 
 _log = get_logger()
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from msgspec.structs import asdict
 
 from raftbook.member.member import HeardReport
-from raftbook.replication.messages import Release
+from raftbook.replication.network.messages import Release
 from raftbook.vocabulary.records import NodeRecord
 
 

@@ -33,12 +33,12 @@ from raftbook.errors import (
     StorageError,
     StorageFullError,
 )
+from raftbook.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.history.extent import Extent
 from raftbook.history.store import read_digest, read_extent
 from raftbook.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.offline.stored_node import StoredNode
-from raftbook.replication.disk import ReadableDisk, sync_bytes, sync_names
-from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
+from raftbook.replication.storage.disk import ReadableDisk, sync_bytes, sync_names
 
 _VERSION: Final = 1
 _ATTEMPTS: Final = 10

@@ -8,9 +8,9 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.errors import ProtocolError
-from raftbook.replication.binding import decode_cluster_id
 from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.replication.membership import Voters, decode_voters
+from raftbook.replication.network.binding import decode_cluster_id
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import Run, Tick
 from raftbook.vocabulary.types import NO_ORIGIN

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftbook.errors import DataFolderError, StorageError
-from raftbook.replication.log_segments import is_segment_name
+from raftbook.replication.storage.log_segments import is_segment_name
 
 MANIFEST_NAME: Final = "backup.json"
 UNFINISHED_NAME: Final = "backup.unfinished"

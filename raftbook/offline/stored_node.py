@@ -12,10 +12,17 @@ from typing import Final, Self
 from raftbook.errors import DamagedLogError, DataFolderError, NotHeldError, SnapshotError
 from raftbook.offline.log_entry import LogEntry, Replay
 from raftbook.offline.node_folder import ReadOnlyDisk, find_node_folder
-from raftbook.replication.binding import decode_binding
-from raftbook.replication.log_segments import is_segment_name
-from raftbook.replication.snapshot_files import SnapshotFiles, SnapshotInfo, is_snapshot_name, snapshot_name
-from raftbook.replication.write_ahead_log import Damage, Identity, InspectedLog, RecoveredLog, SegmentReport, inspect
+from raftbook.replication.network.binding import decode_binding
+from raftbook.replication.storage.log_segments import is_segment_name
+from raftbook.replication.storage.snapshot_files import SnapshotFiles, SnapshotInfo, is_snapshot_name, snapshot_name
+from raftbook.replication.storage.write_ahead_log import (
+    Damage,
+    Identity,
+    InspectedLog,
+    RecoveredLog,
+    SegmentReport,
+    inspect,
+)
 from raftbook.state_machine import StateMachine
 
 _READING_ATTEMPTS: Final = 5

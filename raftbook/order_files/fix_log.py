@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.spellings import value_of
+from raftbook.json_format.typed.spellings import value_of
 from raftbook.order_files.lines import Fields, LineFormat
 
 _BEGIN: Final = "8=FIX"

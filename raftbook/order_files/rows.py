@@ -10,7 +10,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.spellings import field_named
+from raftbook.json_format.typed.spellings import field_named
 
 DELIMITERS: Final = ",;\t|"
 MOST_ROWS_BEFORE_NAMES: Final = 50

@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
-from raftbook.json_format.typed_numbers import CURRENCY_SIGNS
+from raftbook.json_format.typed.typed_numbers import CURRENCY_SIGNS
 from raftbook.order_files.rows import Row
 
 _SIGN: Final = f"[{CURRENCY_SIGNS} ]*"

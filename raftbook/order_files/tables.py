@@ -14,9 +14,9 @@ from typing import Final
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.fields import DEFAULT_ACCOUNT
-from raftbook.json_format.iso_times import parse_time
-from raftbook.json_format.spellings import NUMBERS, field_named, value_of
-from raftbook.json_format.typed_numbers import CURRENCY_SIGNS, doubt_about, shown_mark
+from raftbook.json_format.typed.iso_times import parse_time
+from raftbook.json_format.typed.spellings import NUMBERS, field_named, value_of
+from raftbook.json_format.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, shown_mark
 from raftbook.order_files.lines import Line, command_line
 from raftbook.order_files.market_data import refuse_by_names
 from raftbook.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old

@@ -15,7 +15,7 @@ from zipfile import BadZipFile, ZipFile
 from python_calamine import CalamineError, CalamineSheet, SheetTypeEnum, SheetVisibleEnum, load_workbook
 
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.spellings import field_named
+from raftbook.json_format.typed.spellings import field_named
 from raftbook.order_files.lines import MAX_LINE_BYTES
 from raftbook.order_files.market_data import refuse_binary, refuse_by_cells, refuse_by_line
 from raftbook.order_files.rows import Row, Sheet, skipped

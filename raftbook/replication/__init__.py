@@ -3,7 +3,6 @@
     syncobj              PySyncObj without the parts that are replaced: the only file that imports it
     raft_core            what is left of it, under plain names
     guard                pure decisions: what of an append may reach the core, what an answer may claim
-    binding              the id of a cluster, and which nodes may talk to each other
     elections            pre-vote, vote counting, who may vote, and how a leader hands over
     replicator           what the leader sends to each follower, and what their answers mean
     snapshot_transfer    a snapshot on its way to a follower that is too far behind for the log
@@ -13,13 +12,9 @@
     sequencer            what waits in the intake becomes entries
 
     journal              the core's view of the log, kept in memory and written to the write-ahead log
-    write_ahead_log      the log on disk, in segments (log_segments) of records (log_records)
-    snapshot_store       the state on disk; snapshot_files: the files' form, and how they are read
-    disk                 the few file operations that both need
 
-    messages             what peers say to each other; frames: its bytes on a connection
-    transport            the connections to all peers, and who may connect to whom
-    inquiry              who runs at a peer address, for a node that is stopped
+    storage/             the write-ahead log in segments of records, snapshots, and the room on the disk
+    network/             messages, their frames, the connections to peers, and the id that binds them to a cluster
 
 Why so little of PySyncObj is used as it stands is told in raftbook/ARCHITECTURE.md.
 """

@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftbook.replication.binding import ID_COMMAND
 from raftbook.replication.membership import VOTERS_COMMAND, Voters, decode_voters
-from raftbook.replication.write_ahead_log import RecoveredLog, WriteAheadLog
+from raftbook.replication.network.binding import ID_COMMAND
+from raftbook.replication.storage.write_ahead_log import RecoveredLog, WriteAheadLog
 
 REGULAR_COMMAND: Final = b"\x00"
 """First byte of a command for the replicated state. Other first bytes: a leader's no-op, which is the core's own, a

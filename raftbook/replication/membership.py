@@ -30,7 +30,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftbook.errors import ProtocolError
-from raftbook.replication.messages import NodeId
+from raftbook.replication.network.messages import NodeId
 from raftbook.vocabulary.cbor import decode_item, encode_item
 
 Voters = tuple[str, ...]

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
 from raftbook.replication.membership import Voters
-from raftbook.replication.messages import Role
+from raftbook.replication.network.messages import Role
 
 
 class RaftSettings(NamedTuple):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from raftbook.replication.messages import AppendReply, Message, PeerTransport
-from raftbook.replication.write_ahead_log import WriteAheadLog
+from raftbook.replication.network.messages import AppendReply, Message, PeerTransport
+from raftbook.replication.storage.write_ahead_log import WriteAheadLog
 
 
 class Outbox:

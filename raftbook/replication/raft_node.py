@@ -18,7 +18,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
-from raftbook.replication.binding import decode_cluster_id, encode_cluster_id
 from raftbook.replication.elections import Ballot, HandOver, Standing, choose_successor
 from raftbook.replication.guard import (
     Comparison,
@@ -30,7 +29,8 @@ from raftbook.replication.guard import (
 )
 from raftbook.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.replication.membership import Follower, Voters, decode_voters, encode_voters, is_majority
-from raftbook.replication.messages import (
+from raftbook.replication.network.binding import decode_cluster_id, encode_cluster_id
+from raftbook.replication.network.messages import (
     AppendEntries,
     AppendReply,
     CommitNotice,
@@ -49,9 +49,9 @@ from raftbook.replication.ordered_log import LogStatus, RaftSettings, StateRepli
 from raftbook.replication.outbox import Outbox
 from raftbook.replication.raft_core import CANDIDATE, FOLLOWER, LEADER, RaftCore
 from raftbook.replication.replicator import Replicator
-from raftbook.replication.snapshot_store import SnapshotInfo, SnapshotStore
 from raftbook.replication.snapshot_transfer import Installation, SnapshotCollector, SnapshotSender
-from raftbook.replication.write_ahead_log import WriteAheadLog
+from raftbook.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore
+from raftbook.replication.storage.write_ahead_log import WriteAheadLog
 
 _OUTVOTED: Final = "another node stood for election in a later term"
 

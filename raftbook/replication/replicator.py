@@ -27,7 +27,7 @@ from dataclasses import dataclass, field
 
 from raftbook.replication.journal import Journal
 from raftbook.replication.membership import Voters
-from raftbook.replication.messages import AppendEntries, AppendReply
+from raftbook.replication.network.messages import AppendEntries, AppendReply
 from raftbook.replication.ordered_log import RaftSettings
 
 

@@ -13,10 +13,10 @@ from typing import Final
 
 from raftbook.errors import NotHeldError, SnapshotError, StorageFullError
 from raftbook.replication.guard import log_conflict
-from raftbook.replication.messages import SnapshotChunk, SnapshotReply
+from raftbook.replication.network.messages import SnapshotChunk, SnapshotReply
 from raftbook.replication.ordered_log import ReplicatedState, StateReplica
-from raftbook.replication.snapshot_files import MAX_NUMBER, SnapshotInfo
-from raftbook.replication.snapshot_store import SnapshotStore
+from raftbook.replication.storage.snapshot_files import MAX_NUMBER, SnapshotInfo
+from raftbook.replication.storage.snapshot_store import SnapshotStore
 
 CHUNK_BYTES: Final = 256 * 1024
 WINDOW_BYTES: Final = 8 * CHUNK_BYTES

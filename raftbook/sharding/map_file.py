@@ -22,11 +22,11 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 from msgspec.structs import replace
 
+from raftbook.config.checks import check_limits, check_security
+from raftbook.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.config.cluster_file import read_named, shipped_shard_maps, with_paths_in
+from raftbook.config.toml_tables import Table, parse_document, shortened
 from raftbook.errors import ConfigError
-from raftbook.node.config import LimitsConfig, SecurityConfig
-from raftbook.node.config_checks import check_limits, check_security
-from raftbook.node.config_file import read_named, shipped_shard_maps, with_paths_in
-from raftbook.node.toml_tables import Table, parse_document, shortened
 from raftbook.sharding.shard_map import Name, Shard, ShardMap
 
 

@@ -20,9 +20,9 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, cast
 
 from msgspec import Meta, Struct
 
+from raftbook.desk.submissions import refused_report
+from raftbook.doors.v1.reading.query import nearest
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
-from raftbook.gateway.query import nearest
-from raftbook.gateway.submissions import refused_report
 from raftbook.json_format import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field
 from raftbook.json_format.fields import expected_of
 from raftbook.vocabulary.commands import TABLE, Route

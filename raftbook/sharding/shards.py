@@ -16,11 +16,11 @@ from starlette.responses import Response
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
 from raftbook.client.http import Answer as ShardAnswer
+from raftbook.desk.submissions import answer_to_unaccepted
+from raftbook.doors.v1.http.endpoint import Answer
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, WrongSymbolError
-from raftbook.gateway.endpoint import Answer
-from raftbook.gateway.responses import problem_of
-from raftbook.gateway.submissions import answer_to_unaccepted
 from raftbook.json_format import Json
+from raftbook.server.formats.problems import problem_of
 from raftbook.sharding.shard_map import Element, OrderName, Outcome, Routed, Shard, ShardMap, join, split
 
 TIMEOUT_S: Final = 5.0

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from raftbook.errors import LogConflictError, RaftbookError, StateDivergedError
 from raftbook.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.replication.membership import is_majority
-from raftbook.replication.messages import Message, VoteReply
+from raftbook.replication.network.messages import Message, VoteReply
 from raftbook.simulation.invariants import Invariants
 from raftbook.simulation.network import IDLE_TIMEOUT_S
 from raftbook.simulation.replay import require

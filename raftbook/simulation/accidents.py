@@ -11,8 +11,9 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
+from raftbook.file_names import CONFLICT_NAME, EVIDENCE_NAME
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.binding import ID_LEVEL, new_cluster_id
+from raftbook.replication.network.binding import ID_LEVEL, new_cluster_id
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation.accident_checks import AccidentChecks
 from raftbook.simulation.clients import hand_in
@@ -22,7 +23,6 @@ from raftbook.simulation.life import DEFAULT_STEPS, NEVER, Outcome
 from raftbook.simulation.node import CLUSTER_NAME, SimulatedNode
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import Command, RaiseLevel, RemoveNode, Tick
-from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 MOST_MACHINES: Final = 8

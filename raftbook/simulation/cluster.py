@@ -17,11 +17,11 @@ from collections.abc import Callable
 from typing import NamedTuple, Self
 
 from raftbook.intake import IntakeLimits
-from raftbook.replication.messages import Message, Release, encode
+from raftbook.replication.network.messages import Message, Release, encode
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
+from raftbook.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES
 from raftbook.replication.syncobj import use_clock
-from raftbook.replication.write_ahead_log import SEGMENT_SIZE_BYTES
 from raftbook.simulation.invariants import Invariants
 from raftbook.simulation.network import SimulatedNetwork
 from raftbook.simulation.node import SimulatedNode

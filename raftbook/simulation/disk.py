@@ -26,7 +26,7 @@ from random import Random
 from typing import Final, Literal
 
 from raftbook.errors import StorageError
-from raftbook.replication.disk import RESERVE_STEP_BYTES, refusal
+from raftbook.replication.storage.disk import RESERVE_STEP_BYTES, refusal
 
 Operation = Literal["create", "append", "sync", "truncate", "rename", "remove", "sync_directory"]
 
@@ -107,7 +107,7 @@ def _surviving_parts(size_bytes: int, random: Random) -> list[tuple[int, int]]:
 
 
 class SimulatedDisk:
-    """Implements raftbook.replication.disk.Disk."""
+    """Implements raftbook.replication.storage.disk.Disk."""
 
     def __init__(self) -> None:
         self._files: dict[str, _File] = {}
@@ -193,7 +193,7 @@ class SimulatedDisk:
     def used_bytes(self) -> int:
         return self._reserve_bytes + sum(len(file.current) for file in self._files.values())
 
-    # raftbook.replication.disk.Disk
+    # raftbook.replication.storage.disk.Disk
 
     def path(self, name: str) -> str:
         return f"/simulated/{name}"

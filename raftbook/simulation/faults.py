@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 
 from raftbook.member.member import DEFAULT_NOT_AFTER_S
 from raftbook.replication.journal import ListedVoters
-from raftbook.replication.log_records import SegmentReader
-from raftbook.replication.log_segments import is_segment_name
 from raftbook.replication.membership import is_majority
+from raftbook.replication.storage.log_records import SegmentReader
+from raftbook.replication.storage.log_segments import is_segment_name
 from raftbook.simulation.clients import flood, hand_in
 from raftbook.simulation.cluster import SimulatedCluster
 from raftbook.simulation.node import SimulatedNode

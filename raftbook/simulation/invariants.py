@@ -33,10 +33,10 @@ from typing import TYPE_CHECKING, Final
 from raftbook.engine.invariants import check_money
 from raftbook.errors import LogConflictError, RaftbookError
 from raftbook.member.member import CONFIGURATION_ORIGIN
-from raftbook.replication.binding import decode_cluster_id
 from raftbook.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.replication.membership import decode_voters, is_majority
-from raftbook.replication.messages import AppendEntries, CommitNotice, Message
+from raftbook.replication.network.binding import decode_cluster_id
+from raftbook.replication.network.messages import AppendEntries, CommitNotice, Message
 from raftbook.simulation.node import MAX_CLOCK_ERROR_NS
 from raftbook.simulation.pasts import Pasts
 from raftbook.simulation.replay import Decided, InvariantError, replay, require

@@ -19,8 +19,8 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from raftbook.replication.binding import why_apart
-from raftbook.replication.messages import CLUSTER_ID_VERSION, Hello, Message
+from raftbook.replication.network.binding import why_apart
+from raftbook.replication.network.messages import CLUSTER_ID_VERSION, Hello, Message
 from raftbook.simulation.scheduler import Scheduler
 
 if TYPE_CHECKING:

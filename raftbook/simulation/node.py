@@ -17,7 +17,7 @@ from raftbook.errors import ProtocolError, RaftbookError, StorageError
 from raftbook.member.member import REPORT_S, Member, MemberSettings
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.journal import Journal
-from raftbook.replication.messages import PROTOCOL_VERSION, Hello, Message, Release
+from raftbook.replication.network.messages import PROTOCOL_VERSION, Hello, Message, Release
 from raftbook.replication.ordered_log import LogStatus, StateReplica
 from raftbook.simulation.disk import PowerLossError, SimulatedDisk
 from raftbook.simulation.process import (

@@ -13,11 +13,11 @@ from raftbook.errors import LevelUnknownError, SnapshotError, StorageError, Stor
 from raftbook.member.member import Member
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.membership import Voters
-from raftbook.replication.messages import Message
+from raftbook.replication.network.messages import Message
 from raftbook.replication.ordered_log import ReplicatedState, StateReplica
 from raftbook.replication.snapshot_transfer import Installation
-from raftbook.replication.storage_space import keep_reserve
-from raftbook.replication.write_ahead_log import Batch
+from raftbook.replication.storage.storage_space import keep_reserve
+from raftbook.replication.storage.write_ahead_log import Batch
 from raftbook.simulation.disk import PowerLossError
 from raftbook.simulation.network import SimulatedNetwork
 from raftbook.state_machine import StateMachine

@@ -13,30 +13,30 @@ from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
 from raftbook.child_processes import spawning
-from raftbook.engine import orders
+from raftbook.engine import order_commands
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.request import Request
-from raftbook.engine.state import Funds
+from raftbook.engine.state.request import Request
+from raftbook.engine.state.state import Funds
 from raftbook.errors import StorageError
 from raftbook.member import cluster_identity, member, storage_folder
 from raftbook.member.clocks import Clocks
 from raftbook.member.gossip import Gossip
 from raftbook.member.member import Member
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication import log_records, write_ahead_log
 from raftbook.replication.elections import Standing
 from raftbook.replication.guard import Comparison, Mismatch, Verified
 from raftbook.replication.journal import Journal, ListedVoters
-from raftbook.replication.log_records import SegmentReader
-from raftbook.replication.log_segments import LogImage
 from raftbook.replication.membership import Follower, Step, Voters, encode_voters
-from raftbook.replication.messages import AppendReply
+from raftbook.replication.network.messages import AppendReply
 from raftbook.replication.outbox import Outbox
 from raftbook.replication.raft_core import RaftCore
 from raftbook.replication.raft_node import RaftNode
 from raftbook.replication.replicator import Replicator
 from raftbook.replication.snapshot_transfer import Installation
-from raftbook.replication.write_ahead_log import WriteAheadLog
+from raftbook.replication.storage import log_records, write_ahead_log
+from raftbook.replication.storage.log_records import SegmentReader
+from raftbook.replication.storage.log_segments import LogImage
+from raftbook.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.simulation import network
 from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.life import Life, live
@@ -295,13 +295,13 @@ def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_en
     return executions
 
 
-@_remedy("a client order id is one order", OWN, orders, "_repeated_order")
+@_remedy("a client order id is one order", OWN, order_commands, "_repeated_order")
 def _another_order(_: Any, state: Any, request: Request, _known: Any) -> Any:
     """A repeated order is one more order."""
     request.client_order_id += b"-again"
     name, registry = request.client_order_id, state.registry
     request.known_order = registry.find(request.account, name.decode()) or registry.closed.find(request.account, name)
-    return orders.new_order(state, request)
+    return order_commands.new_order(state, request)
 
 
 _remedy("a transfer counts once", OWN, Funds, "remember")(lambda *_: None)

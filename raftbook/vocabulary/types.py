@@ -117,7 +117,7 @@ NO_ORIGIN: Final = ""
 
 CLOSED_ORDERS_KEPT: Final = 10_000
 """At feature level 1, the exchange remembers so many closed orders of each account, to recognize repeated submissions.
-From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together (engine/closed_orders.py).
+From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together (engine/state/closed_orders.py).
 """
 
 

@@ -9,10 +9,10 @@ import httpx
 import msgspec
 import pytest
 
-from raftbook.binance import with_binance
-from raftbook.gateway import make_app
+from raftbook.config.cluster import SecurityConfig
+from raftbook.doors.binance import with_binance
+from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_json, dumps
-from raftbook.node.config import SecurityConfig
 from tests.binance.signing import Trader
 from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import KEYS

@@ -11,12 +11,13 @@ from itertools import pairwise
 import pytest
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.binance import with_binance
-from raftbook.binance.account_events import AccountEvents
-from raftbook.binance.shapes import order_status
-from raftbook.binance.websocket import MessageSession
-from raftbook.binance.ws_api import PATH
-from raftbook.gateway import make_app, staleness
+from raftbook.desk.feeds import staleness
+from raftbook.doors.binance import with_binance
+from raftbook.doors.binance.account_events import AccountEvents
+from raftbook.doors.binance.shapes import order_status
+from raftbook.doors.binance.websocket import MessageSession
+from raftbook.doors.binance.ws_api import PATH
+from raftbook.doors.v1.door import make_app
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, RevokeKey

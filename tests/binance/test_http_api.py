@@ -5,11 +5,11 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from raftbook.binance import with_binance
-from raftbook.gateway import make_app
-from raftbook.node.config import BinanceConfig
-from raftbook.node.config_file import load_config
-from raftbook.node.http_server import HttpServer
+from raftbook.config.cluster import BinanceConfig
+from raftbook.config.cluster_file import load_config
+from raftbook.doors.binance import with_binance
+from raftbook.doors.v1.door import make_app
+from raftbook.server.server import HttpServer
 from tests.binance.test_market import enter, get
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import order

@@ -9,8 +9,8 @@ import httpx
 import msgspec
 import pytest
 
-from raftbook.binance import with_binance
-from raftbook.gateway import make_app
+from raftbook.doors.binance import with_binance
+from raftbook.doors.v1.door import make_app
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import RevokeKey, Tick
 from raftbook.vocabulary.types import Role

@@ -12,12 +12,13 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.binance import streams, with_binance
-from raftbook.binance.market_streams import Stream
-from raftbook.gateway import make_app, staleness
-from raftbook.node.config import BinanceConfig
-from raftbook.node.http_server import HttpServer
-from raftbook.node.websocket_protocol import NodeWebSocketProtocol
+from raftbook.config.cluster import BinanceConfig
+from raftbook.desk.feeds import staleness
+from raftbook.doors.binance import streams, with_binance
+from raftbook.doors.binance.market_streams import Stream
+from raftbook.doors.v1.door import make_app
+from raftbook.server.server import HttpServer
+from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.binance.conftest import open_market
 from tests.binance.test_klines import MINUTE_MS, MINUTE_NS
 from tests.binance.test_market import enter, get, trade

@@ -10,8 +10,8 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from raftbook.binance import with_binance
-from raftbook.gateway import make_app
+from raftbook.doors.binance import with_binance
+from raftbook.doors.v1.door import make_app
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import RevokeKey
 from tests.binance.test_market import get

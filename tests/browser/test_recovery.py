@@ -7,7 +7,7 @@ import asyncio
 from playwright.async_api import expect
 
 from raftbook import RaftbookClient
-from raftbook.node.repair import vote_alone
+from raftbook.maintenance.repair import vote_alone
 from tests.browser.conftest import Pages
 from tests.browser.test_page import enter
 from tests.system.system_cluster import SystemCluster

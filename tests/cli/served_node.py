@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of

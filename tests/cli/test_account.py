@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from typer.testing import CliRunner
 
 from cli.main import app
+from raftbook.config.cluster import SecurityConfig
+from raftbook.config.cluster_file import parse_config
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import BusyError
-from raftbook.gateway import make_app
-from raftbook.node.config import SecurityConfig
-from raftbook.node.config_file import parse_config
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.security.signing import derive_public_key, format_key, parse_key
 from raftbook.vocabulary.types import Role

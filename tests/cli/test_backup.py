@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from raftbook.node.config_file import dumps, load_config
-from raftbook.replication.binding import encode_cluster_id
+from raftbook.config.cluster_file import dumps, load_config
+from raftbook.replication.network.binding import encode_cluster_id
 from tests.offline.written_node import ACME, WrittenNode, write_history
 
 

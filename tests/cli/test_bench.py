@@ -25,8 +25,8 @@ from websockets.asyncio.server import serve
 
 from raftbook.engine import Exchange, NewOrder, ReplaceOrder, TimeInForce, Trade
 from raftbook.errors import BusyError
-from raftbook.gateway.responses import problem_json
 from raftbook.json_format import dumps, report_to_json
+from raftbook.server.formats.problems import problem_json
 from raftbook.simulation.workload import OrderFlow
 from raftbook_bench import binance, cluster, engine, feed, history, neighbours, processes, recovery, report, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level

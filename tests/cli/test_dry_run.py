@@ -10,7 +10,7 @@ import pytest
 
 from cli.dry_run import DryRun, in_words, view_for
 from raftbook.client import RaftbookClient
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_fields
 from tests.support.direct_service import START_TIME, DirectService
 from tests.support.money import MONEY

@@ -16,10 +16,10 @@ from cli import cluster, joining
 from cli.access import Access
 from cli.joining import Wish, first_contact, join_cluster, read_authority
 from raftbook.client import RaftbookClient
+from raftbook.config.cluster import BinanceConfig
+from raftbook.config.cluster_file import load_config
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import InvalidKeyError, OutcomeUnknownError, RaftbookError, UnreachableError
-from raftbook.gateway import make_app
-from raftbook.node.config import BinanceConfig
-from raftbook.node.config_file import load_config
 from raftbook.security.join_tokens import create_token
 from raftbook.security.signing import ApiKey
 from raftbook.security.tls import check_node_files

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cli.errors import ExitCode
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.direct_service import DirectService, make_config

@@ -14,7 +14,7 @@ from cli.main import app
 from cli.top.app import MARKET_COLUMNS, BookScreen, HelpScreen, TopApp, fitting, rate_text
 from cli.top.source import Source, disagreeing
 from raftbook.client import RaftbookClient
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from tests.cli.served_node import served_node
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes

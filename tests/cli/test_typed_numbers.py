@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from cli.main import app
 from raftbook import SyncClient
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.typed_numbers import read_number
+from raftbook.json_format.typed.typed_numbers import read_number
 from tests.cli.served_node import served_node
 from tests.cli.test_match import match
 from tests.order_files.test_forms import faults, read

@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient, submitting
+from raftbook.config.cluster import ClusterConfig
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import NoQuorumError, OutcomeUnknownError, ProblemError, UnreachableError
-from raftbook.gateway import make_app
-from raftbook.node.config import ClusterConfig
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S

@@ -8,8 +8,8 @@ import httpx
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
-from raftbook.gateway import make_app
 from raftbook.vocabulary.commands import CancelAll
 from tests.client.commands import new, numbered
 from tests.support.direct_service import DirectService, make_config

@@ -8,7 +8,7 @@ import pytest
 
 from raftbook.client import RaftbookClient, http
 from raftbook.client import feed as feed_module
-from raftbook.gateway import staleness
+from raftbook.desk.feeds import staleness
 from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S
 

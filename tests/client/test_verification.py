@@ -11,11 +11,11 @@ from cli.verify import advice_after
 from raftbook.client import RaftbookClient
 from raftbook.client.histories import NodeHistory, shared_parts, unfinished
 from raftbook.client.verification import NodeDigests, judge
+from raftbook.config.cluster import ClusterConfig
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import NotReadyError
-from raftbook.gateway import make_app
 from raftbook.history.questions import FindItems
 from raftbook.history.store import decompress
-from raftbook.node.config import ClusterConfig
 from tests.client.commands import new, numbered
 from tests.support.direct_history import DirectHistory, answered
 from tests.support.direct_service import START_TIME, STEP, DirectService, make_config

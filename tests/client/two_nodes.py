@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from tests.support.direct_service import DirectService, make_config
 from tests.support.server import free_listener, serve, url_of
 from tests.support.tcp_proxy import TcpProxy

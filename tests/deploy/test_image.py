@@ -21,7 +21,7 @@ def test_the_commands_of_the_dockerfile_install_the_program(tmp_path):
 
     (packages,) = installed.glob("lib/python*/site-packages")
     assert (packages / "raftbook/cluster_configs/local-3.toml").is_file()
-    assert (packages / "raftbook/gateway/web/index.html").is_file()
+    assert (packages / "raftbook/doors/v1/web/index.html").is_file()
     version = subprocess.run(
         [installed / "bin/raftbook", "--version"],
         env={"PYTHONPATH": ours["PYTHONPATH"]},

@@ -15,8 +15,8 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftbook.gateway import make_app
-from raftbook.node.config_file import load_config
+from raftbook.config.cluster_file import load_config
+from raftbook.doors.v1.door import make_app
 from tests.support.sample_orders import ACME
 from tests.support.single_node import single_node
 

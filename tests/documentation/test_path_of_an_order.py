@@ -12,7 +12,7 @@ import pytest
 from websockets.asyncio.client import connect
 
 import raftbook
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from tests.support.server import serve
 from tests.support.single_node import single_node
 

@@ -191,8 +191,8 @@ def test_links_of_an_included_file_lead_to_pages(hooks, tmp_path, monkeypatch):
     file.write_text("# Title\n\nsee [rules](engine/SEMANTICS.md#orders), [there](https://x.y), [here](#below)\n")
     included = pages.included("raftbook/ARCHITECTURE.md", into="inside/architecture.md", where="")
     assert included == "see [rules](../order-semantics.md#orders), [there](https://x.y), [here](#below)\n"
-    file.write_text("# Title\n\n[code](engine/matching.py)\n")
-    with pytest.raises(PluginError, match=r"raftbook/engine/matching.py, to which it links, is no page"):
+    file.write_text("# Title\n\n[code](engine/trading/matching.py)\n")
+    with pytest.raises(PluginError, match=r"raftbook/engine/trading/matching.py, to which it links, is no page"):
         pages.included("raftbook/ARCHITECTURE.md", into="architecture.md", where="")
 
 

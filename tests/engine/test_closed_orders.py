@@ -5,8 +5,8 @@ from __future__ import annotations
 import tracemalloc
 
 from raftbook.engine import Entry, Exchange, RaiseLevel, ReplaceOrder, Run, Side, TimeInForce
-from raftbook.engine.closed_orders import KEPT_IN_ALL
-from raftbook.engine.registry import IDLE_ACCOUNTS
+from raftbook.engine.state.closed_orders import KEPT_IN_ALL
+from raftbook.engine.state.registry import IDLE_ACCOUNTS
 from raftbook.vocabulary.types import Number
 from tests.engine.exchanges import ACME, backed_exchange, limit
 from tests.engine.side_by_side import SideBySide

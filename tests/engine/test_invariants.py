@@ -80,7 +80,7 @@ class TestCheck:
         ],
     )
     def test_it_names_the_broken_invariant(self, broken, invariant):
-        from raftbook.engine.order import PriceLevel  # noqa: PLC0415 - names for the broken statements
+        from raftbook.engine.state.order import PriceLevel  # noqa: PLC0415 - names for the broken statements
         from raftbook.vocabulary.types import OrderStatus  # noqa: PLC0415
 
         exchange = trading_exchange()

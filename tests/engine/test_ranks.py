@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from raftbook.engine.ranks import NEAR, Ranks
+from raftbook.engine.state.ranks import NEAR, Ranks
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftbook.engine import CancelOrder, Malformed, NewOrder, Number, ReplaceOrder
-from raftbook.engine.registry import OrderRegistry
-from raftbook.engine.request import OTHER, Request
+from raftbook.engine.state.registry import OrderRegistry
+from raftbook.engine.state.request import OTHER, Request
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
 from raftbook.vocabulary.types import NEWEST_LEVEL

@@ -22,7 +22,7 @@ from raftbook.engine import (
     Tick,
     TradingStatus,
 )
-from raftbook.engine.order import Order
+from raftbook.engine.state.order import Order
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.types import DAY_NS, NEWEST_LEVEL
 from tests.engine.exchanges import ACME, backed_exchange, limit, rich_exchange, trading_exchange

@@ -9,7 +9,7 @@ from types import FunctionType
 import cbor2
 
 from raftbook.engine import Entry, Exchange, Run
-from raftbook.engine.order import Order
+from raftbook.engine.state.order import Order
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.cbor import load_in_pieces
 from raftbook.vocabulary.turns import let_others_run

@@ -12,12 +12,12 @@ from random import Random
 
 import pytest
 
+from raftbook.desk.feeds.delivery import Block, Group
 from raftbook.engine import Entry, Exchange, Run, Trade
 from raftbook.feed import AccountOrders, Feed, market_channel
-from raftbook.gateway.stream_delivery import Block, Group
-from raftbook.gateway.websocket_frames import Encoding
 from raftbook.json_format import decimal_text
 from raftbook.json_format.market import public_trade_to_json
+from raftbook.server.formats.frames import Encoding
 from raftbook.state_machine import StateMachine
 from tests.engine.dense_flow import ACCOUNTS, SYMBOLS, DenseFlow
 from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower, TradesFollower

@@ -11,7 +11,7 @@ import schemathesis
 
 from raftbook.json_format.fields import expected_of
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
-from raftbook.json_format.spellings import value_of
+from raftbook.json_format.typed.spellings import value_of
 
 LONGEST_WAIT_S = 0.05
 """Where a request would wait for what never comes, it shall not take long to find out."""

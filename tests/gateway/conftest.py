@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import httpx
 import pytest
 
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, Venue, config_with_keys, venue_of
 from tests.support.openapi_check import OpenApiCheck
@@ -47,7 +47,7 @@ async def open_market(service: NodeService | DirectService) -> AsyncIterator[htt
 
 @pytest.fixture
 async def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[NodeService]:
-    monkeypatch.setattr("raftbook.gateway.market.DAYS_TIMEOUT_S", 60.0)  # A busy machine delays the history.
+    monkeypatch.setattr("raftbook.doors.v1.http.market.DAYS_TIMEOUT_S", 60.0)  # A busy machine delays the history.
     async with single_node(tmp_path, max_body_bytes=65_536, max_commands_per_request=100, reports_kept=100) as service:
         yield service
 

@@ -9,9 +9,9 @@ import pytest
 from starlette.responses import Response
 from starlette.routing import Route
 
-from raftbook.gateway import make_app
-from raftbook.gateway.access import AccessControl
-from raftbook.gateway.endpoint import EndpointRoute
+from raftbook.desk.access import AccessControl
+from raftbook.doors.v1.door import make_app
+from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.security.signing import (
     KEY_HEADER,
     NODE_HEADER,

@@ -9,7 +9,7 @@ import httpx
 import pytest
 from websockets.exceptions import InvalidStatus
 
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from raftbook.security.signing import (
     KEY_HEADER,
     NONCE_HEADER,
@@ -189,7 +189,7 @@ async def test_a_key_that_a_snapshot_no_longer_has_ends_its_stream(venue):
 
 
 async def test_a_stream_without_a_key_in_time_is_closed(venue, monkeypatch):
-    monkeypatch.setattr("raftbook.gateway.stream.AUTHENTICATION_S", 0.05)
+    monkeypatch.setattr("raftbook.doors.v1.stream.node_session.AUTHENTICATION_S", 0.05)
     async with stream_of(venue, None) as stream:
         _, code, _ = await stream.closing()
         assert code == 4001

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 import uvloop
 
-from raftbook.gateway.alarm import Alarm
+from raftbook.desk.feeds.alarm import Alarm
 
 
 @pytest.mark.parametrize("delay_s", [-1, 0, 0.0001, 0.01])

@@ -5,8 +5,8 @@ from __future__ import annotations
 import cbor2
 import pytest
 
+from raftbook.doors.v1.reading.body import elements_from_cbor
 from raftbook.errors import InvalidCommandError
-from raftbook.gateway.body import elements_from_cbor
 
 MOST = 600
 

@@ -17,7 +17,7 @@ from cli.spreadsheet import print_orders
 from cli.tables import FittingTable
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_json
 from raftbook.order_files import OrderFileReader
 from raftbook.state_machine import StateMachine

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 import httpx
 import pytest
 
-from raftbook.binance import with_binance
-from raftbook.binance.requests import REQUESTS
+from raftbook.doors.binance import with_binance
+from raftbook.doors.binance.requests import REQUESTS
+from raftbook.doors.v1.door import make_app
+from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, market_channel
-from raftbook.gateway import make_app
-from raftbook.gateway.endpoint import EndpointRoute
 from raftbook.json_format import command_from_json, dumps
 from raftbook.vocabulary.types import NEWEST_LEVEL, Role
 from tests.binance.signing import Trader

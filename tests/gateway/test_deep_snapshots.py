@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.gateway import stream_delivery
+from raftbook.desk.feeds import delivery as stream_delivery
 from tests.support.feed_followers import Level3Follower
 from tests.support.sample_orders import order
 from tests.support.stream_client import open_stream

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from cryptography import x509
 
-from raftbook.gateway import make_app
-from raftbook.node.config_file import parse_config
+from raftbook.config.cluster_file import parse_config
+from raftbook.doors.v1.door import make_app
 from raftbook.security import certificates
 from raftbook.vocabulary.commands import AddNode, RaiseLevel, RemoveNode
 from tests.support.certificates import make_certificates

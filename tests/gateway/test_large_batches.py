@@ -5,9 +5,9 @@ from __future__ import annotations
 import httpx
 import pytest
 
+from raftbook.desk.submissions import PART
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import BusyError
-from raftbook.gateway import make_app
-from raftbook.gateway.submissions import PART
 from raftbook.json_format import command_from_fields
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order

@@ -7,8 +7,9 @@ from difflib import get_close_matches
 import httpx
 import pytest
 
-from raftbook.gateway import make_app, query
-from raftbook.gateway.query import nearest
+from raftbook.doors.v1.door import make_app
+from raftbook.doors.v1.reading import query
+from raftbook.doors.v1.reading.query import nearest
 from raftbook.state_machine import StateMachine
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import order, sell

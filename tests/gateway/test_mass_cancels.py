@@ -5,8 +5,9 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from raftbook.gateway import make_app, mass_cancels, submissions
-from raftbook.gateway.mass_cancels import AT_ONCE, PART
+from raftbook.desk import mass_cancels, submissions
+from raftbook.desk.mass_cancels import AT_ONCE, PART
+from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_fields
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order, sell

@@ -7,7 +7,7 @@ import pytest
 from starlette.requests import Request
 
 from raftbook.errors import ProblemError
-from raftbook.gateway.media_types import CBOR, JSON, accepted_media_type
+from raftbook.server.formats.media_types import CBOR, JSON, accepted_media_type
 from tests.support.sample_orders import order, sell
 
 READS = [

@@ -10,13 +10,13 @@ import msgspec
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftbook.gateway import make_app
-from raftbook.gateway.metrics import RequestCounts
-from raftbook.gateway.request_log import RequestLog
+from raftbook.config.cluster import SecurityConfig
+from raftbook.doors.v1.door import make_app
+from raftbook.doors.v1.http.metrics import RequestCounts
 from raftbook.json_format import command_from_fields
-from raftbook.node.config import SecurityConfig
-from raftbook.node.logs import configure_logs
+from raftbook.logs import configure_logs
 from raftbook.node.measurements import Histogram
+from raftbook.server.request_log import RequestLog
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import KeyAuth, creation_of, key_of
 from tests.support.direct_service import DirectService, make_config

@@ -7,7 +7,7 @@ import asyncio
 import msgspec
 import pytest
 
-from raftbook.gateway.accounts import SLICE_ACCOUNTS, balances_of_all
+from raftbook.doors.v1.http.accounts import SLICE_ACCOUNTS, balances_of_all
 from raftbook.json_format import command_from_fields, record_to_json
 from raftbook.vocabulary.commands import Deposit, Transfer
 from raftbook.vocabulary.types import Number

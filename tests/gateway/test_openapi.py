@@ -11,13 +11,14 @@ import sys
 import pytest
 from starlette.routing import Route
 
+from raftbook.doors.v1.door import make_app
+from raftbook.doors.v1.http import problem_codes
+from raftbook.doors.v1.http.endpoint import EndpointRoute
+from raftbook.doors.v1.http.problem_codes import REFUSALS
 from raftbook.errors import InvalidCommandError
-from raftbook.gateway import make_app, problem_codes
-from raftbook.gateway.endpoint import EndpointRoute
-from raftbook.gateway.problem_codes import REFUSALS
 from raftbook.json_format import OPERATIONS, command_from_json
 from raftbook.json_format.forms import FORMS
-from raftbook.json_format.spellings import value_of
+from raftbook.json_format.typed.spellings import value_of
 from raftbook.vocabulary.types import EventKind, Reason
 from tests.fuzzing.__main__ import PROJECT_FOLDER
 from tests.support.direct_service import DirectService, make_config
@@ -46,7 +47,9 @@ def test_every_problem_that_is_raised_anywhere_is_named():
     """The stream's own errors are its protocol's, and not answers of the HTTP interface."""
     tables = [table for name, table in vars(problem_codes).items() if name.isupper() and isinstance(table, dict)]
     named = {(status, code) for table in tables for status, codes in table.items() for code in codes}
-    files = [*(PROJECT_FOLDER / "raftbook/gateway").glob("*.py"), *(PROJECT_FOLDER / "raftbook/node").glob("http_*.py")]
+    files = [
+        path for name in ("server", "desk", "doors/v1/http", "doors/v1/reading", "doors/v1/stream") for path in (PROJECT_FOLDER / "raftbook" / name).rglob("*.py")
+    ]
     raised = {
         (call.args[0].value, call.args[1].value)
         for file in files

@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
+from raftbook.desk import order_search
+from raftbook.desk.order_search import LIVE, Conditions, find_orders
 from raftbook.engine import Entry, Exchange, Run
-from raftbook.gateway import order_search
-from raftbook.gateway.order_search import LIVE, Conditions, find_orders
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import OrderStatus, Side
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.gateway.origins import AllowedOrigins, OnlyOwnPages
-from raftbook.gateway.page import content_security_policy, load_assets
-from raftbook.node.config import SecurityConfig
+from raftbook.config.cluster import SecurityConfig
+from raftbook.doors.v1.page import content_security_policy, load_assets
+from raftbook.server.origins import AllowedOrigins, OnlyOwnPages
 from tests.support.raw_http import answer_to, serving
 
 if TYPE_CHECKING:

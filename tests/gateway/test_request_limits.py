@@ -7,8 +7,8 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
-from raftbook.gateway import make_app
-from raftbook.node.config import SecurityConfig
+from raftbook.config.cluster import SecurityConfig
+from raftbook.doors.v1.door import make_app
 from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import (
     ALICE,

@@ -15,8 +15,8 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
 from raftbook.client import RaftbookClient
+from raftbook.config.cluster import SecurityConfig
 from raftbook.errors import ProblemError
-from raftbook.node.config import SecurityConfig
 from raftbook.security.certificates import LEAF_DAYS, LOOPBACK_HOSTS
 from raftbook.security.tls import NodeTls, client_context
 from tests.support.certificates import files_of, make_certificates

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import httpx
 import pytest
 
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from tests.support.sample_orders import ACME, order
 from tests.support.server import serve
 

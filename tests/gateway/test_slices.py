@@ -9,9 +9,9 @@ import httpx
 import msgspec
 import pytest
 
-from raftbook.gateway import make_app
-from raftbook.gateway.media_types import CBOR, JSON
-from raftbook.gateway.slices import SLICE_BYTES, SMALL_READING, Items, Slices
+from raftbook.doors.v1.door import make_app
+from raftbook.server.formats.media_types import CBOR, JSON
+from raftbook.server.formats.slices import SLICE_BYTES, SMALL_READING, Items, Slices
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.gateway import staleness
+from raftbook.desk.feeds import staleness
 from tests.support.sample_orders import order
 from tests.support.stream_client import open_stream
 

@@ -6,8 +6,8 @@ import httpx
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import ProblemError
-from raftbook.gateway import make_app
 from tests.support.sample_orders import ACME, order
 from tests.support.single_node import single_node
 

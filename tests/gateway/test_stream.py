@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from raftbook.desk.feeds import delivery as stream_delivery
 from raftbook.engine import Entry, Run
 from raftbook.feed.symbol_feed import WAITING_EVENTS, SymbolFeed
-from raftbook.gateway import stream_delivery
 from raftbook.json_format import command_from_fields
 from raftbook.state_machine import StateMachine
 from tests.support.direct_service import START_TIME

@@ -11,8 +11,8 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.server import ServerProtocol
 
-from raftbook.node import websocket_protocol
-from raftbook.node.websocket_protocol import NodeWebSocketProtocol
+from raftbook.server import websocket_protocol
+from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.support.feed_followers import BookFollower
 from tests.support.sample_orders import order, sell
 from tests.support.stream_client import open_deaf_stream, open_stream

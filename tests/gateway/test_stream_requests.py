@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftbook.doors.v1.stream.requests import read_command, read_plain_command, read_request
 from raftbook.errors import InvalidCommandError, ProblemError
-from raftbook.gateway.stream_requests import read_command, read_plain_command, read_request
-from raftbook.gateway.websocket_frames import Encoding
 from raftbook.json_format import command_to_json, dumps
+from raftbook.server.formats.frames import Encoding
 from tests.support.strategies import commands, new_orders
 
 NEW = {"op": "new", "symbol": "ACME", "side": "buy", "quantity": "5", "price": "1.20", "client_order_id": "c1"}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.gateway.query import MOST_COMPARED
-from raftbook.gateway.report_warnings import MOST_SUGGESTIONS
+from raftbook.desk.report_warnings import MOST_SUGGESTIONS
+from raftbook.doors.v1.reading.query import MOST_COMPARED
 from tests.support.sample_orders import order, sell
 
 OF_BBO = "the exchange has not seen the account bbo; did you mean bob?"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from librt.strings import BytesWriter
 from websockets.frames import Frame, Opcode
 
-from raftbook.gateway.websocket_frames import begin_text_frame, end_text_frame
+from raftbook.server.formats.frames import begin_text_frame, end_text_frame
 
 
 def test_a_text_frame_has_the_shortest_form_of_its_length():

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from raftbook.file_names import HISTORY_NAME
 from raftbook.history import store as store_module
 from raftbook.history.extent import Extent, Span
 from raftbook.history.messages import (
@@ -27,7 +28,6 @@ from raftbook.history.messages import (
 from raftbook.history.questions import Candles, Find, FindCandles, FindChecksum, FindExtent, FindItems, Items, Page
 from raftbook.history.store import Store, compress
 from raftbook.vocabulary.event_bytes import encode_event
-from raftbook.vocabulary.file_names import HISTORY_NAME
 from raftbook.vocabulary.types import DAY_NS
 from tests.history.played import START_NS, Played
 from tests.history.process_ends import digest_at, history, told_of

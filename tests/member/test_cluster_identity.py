@@ -7,9 +7,10 @@ from random import Random
 import pytest
 
 from raftbook.errors import DataFolderError, LogConflictError, ProtocolError
+from raftbook.file_names import REBUILT_NAME
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.binding import ID_LEVEL, new_cluster_id, why_apart
-from raftbook.replication.messages import (
+from raftbook.replication.network.binding import ID_LEVEL, new_cluster_id, why_apart
+from raftbook.replication.network.messages import (
     AppendEntries,
     Binding,
     ClusterNotice,
@@ -24,7 +25,6 @@ from raftbook.simulation.node import CLUSTER_NAME
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import RaiseLevel, Tick
-from raftbook.vocabulary.file_names import REBUILT_NAME
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 A, B = "a" * 32, "b" * 32

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.member.releases import BEFORE_LEVELS, why_not
-from raftbook.replication.messages import Release
+from raftbook.replication.network.messages import Release
 
 NEW = Release("0.3.0", 3)
 

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.errors import StorageFullError
 from raftbook.member.room import Room
-from raftbook.replication.storage_space import StorageFigures
+from raftbook.replication.storage.storage_space import StorageFigures
 
 MIB = 1 << 20
 MARGIN_BYTES = 256 * MIB

@@ -8,7 +8,7 @@ import pytest
 
 from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError
 from raftbook.replication.membership import decode_voters
-from raftbook.replication.messages import NodeReport
+from raftbook.replication.network.messages import NodeReport
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation import invariants
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftbook.node import websocket_protocol
-from raftbook.node.client_quota import Share, quota_of_bodies
+from raftbook.server import websocket_protocol
+from raftbook.server.quota import Share, quota_of_bodies
 from tests.support.raw_http import (
     CONTINUATION,
     PATIENCE_S,
@@ -30,7 +30,7 @@ from tests.support.raw_http import (
 from tests.support.sample_orders import ACME
 
 if TYPE_CHECKING:
-    from raftbook.node.http_server import HttpServer
+    from raftbook.server.server import HttpServer
     from tests.support.raw_http import Address, Stream
 
 HALF = 10_000

@@ -13,12 +13,12 @@ from websockets.frames import Frame, Opcode
 from websockets.protocol import SEND_EOF, State
 from websockets.server import ServerProtocol
 
-from raftbook.node.client_connection import ServerState
-from raftbook.node.client_frames import frame_bytes, read_plain_frames
-from raftbook.node.client_quota import Share, quota_of_bodies
-from raftbook.node.config import LimitsConfig
-from raftbook.node.request_head import RequestHead
-from raftbook.node.websocket_protocol import GOING_AWAY, MAX_FRAME_BYTES, SLICE_BYTES, NodeWebSocketProtocol
+from raftbook.config.cluster import LimitsConfig
+from raftbook.server.client_frames import frame_bytes, read_plain_frames
+from raftbook.server.connection import ServerState
+from raftbook.server.quota import Share, quota_of_bodies
+from raftbook.server.request_head import RequestHead
+from raftbook.server.websocket_protocol import GOING_AWAY, MAX_FRAME_BYTES, SLICE_BYTES, NodeWebSocketProtocol
 from tests.support.effort import tries
 
 FIELDS = [

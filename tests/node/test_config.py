@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftbook.errors import ConfigError
-from raftbook.node.config import (
+from raftbook.config.cluster import (
     Address,
     ClusterConfig,
     Durability,
@@ -15,7 +14,8 @@ from raftbook.node.config import (
     RaftConfig,
     parse_address,
 )
-from raftbook.node.config_file import dumps, load_config
+from raftbook.config.cluster_file import dumps, load_config
+from raftbook.errors import ConfigError
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number
 from tests.support.config_texts import MINIMAL, error_of, parse

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.node.config_file import dumps
+from raftbook.config.cluster_file import dumps
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number, SelfTradePrevention
 from tests.support.config_texts import error_of, parse, with_instruments

@@ -6,16 +6,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raftbook.config.checks import check_founding_admin
+from raftbook.config.cluster_file import dumps, parse_config
 from raftbook.errors import ConfigError
-from raftbook.node.config_checks import check_founding_admin
-from raftbook.node.config_file import dumps, parse_config
 from raftbook.node.service import member_settings
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.commands import AddInstrument, CreateKey
 from raftbook.vocabulary.types import Role
 
 if TYPE_CHECKING:
-    from raftbook.node.config import Config
+    from raftbook.config.cluster import Config
 
 PUBLIC_KEY = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
 OTHER_PUBLIC_KEY = "21qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"

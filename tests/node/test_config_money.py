@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from structlog.testing import capture_logs
 
+from raftbook.config.cluster_file import dumps, load_config
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.member.member import CONFIGURATION_ORIGIN
-from raftbook.node.config_file import dumps, load_config
 from raftbook.node.event_log import log_refused_configuration
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number

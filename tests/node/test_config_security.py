@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from raftbook.config.cluster import Config, SecurityConfig
+from raftbook.config.cluster_file import dumps, load_config, parse_config
 from raftbook.errors import ConfigError
-from raftbook.node.config import Config, SecurityConfig
-from raftbook.node.config_file import dumps, load_config, parse_config
 from raftbook.security.tls import TlsFiles
 
 TLS = '[security]\nca_file = "certs/ca.pem"\ncertificate_file = "certs/{id}.pem"\nkey_file = "certs/{id}.key"\n'

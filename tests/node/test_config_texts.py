@@ -7,8 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftbook.errors import ConfigError
-from raftbook.node.config import (
+from raftbook.config.cluster import (
     ClusterConfig,
     Config,
     Durability,
@@ -16,7 +15,8 @@ from raftbook.node.config import (
     NodeConfig,
     RaftConfig,
 )
-from raftbook.node.config_file import dumps
+from raftbook.config.cluster_file import dumps
+from raftbook.errors import ConfigError
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number, SelfTradePrevention
 from tests.support.config_texts import error_of, parse, with_instruments

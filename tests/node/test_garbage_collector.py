@@ -10,13 +10,14 @@ from collections import deque
 
 import pytest
 
-from raftbook.node import http_server, runner
 from raftbook.node.garbage_collector import (
     YOUNG_OBJECTS,
     RegularLooks,
     tune_garbage_collector,
     without_looks,
 )
+from raftbook.process import node as runner
+from raftbook.server import server as http_server
 from raftbook_bench.load import client_frame
 from tests.support.server import free_listener
 from tests.support.single_node import single_node

@@ -15,15 +15,15 @@ import pytest
 
 from cli.cluster import _with_histories, advice
 from raftbook.client import RaftbookClient
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import NotReadyError
-from raftbook.gateway import make_app
+from raftbook.file_names import HISTORY_NAME
 from raftbook.history.messages import Settings
 from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.node.service import NodeService
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.file_names import HISTORY_NAME
 from raftbook.vocabulary.types import DAY_NS
 from tests.support.raw_http import until
 from tests.support.sample_orders import ACME, order, sell

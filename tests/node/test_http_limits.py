@@ -13,10 +13,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.node import client_connection, http_protocol, http_server, websocket_protocol
-from raftbook.node.client_quota import quota_of_connections
-from raftbook.node.websocket_protocol import NodeWebSocketProtocol
 from raftbook.security.tls import NodeTls, client_context
+from raftbook.server import connection as client_connection
+from raftbook.server import http_protocol, websocket_protocol
+from raftbook.server import server as http_server
+from raftbook.server.quota import quota_of_connections
+from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.support.certificates import files_of, make_certificates
 from tests.support.raw_http import (
     CLOSE,

@@ -76,7 +76,7 @@ async def test_a_request_that_is_refused_before_its_continue_is_the_last():
 
 
 async def test_a_client_that_sends_a_refused_body_to_its_end_hears_the_last_answer(monkeypatch):
-    monkeypatch.setattr("raftbook.node.http_protocol.LINGER_S", 60)
+    monkeypatch.setattr("raftbook.server.http_protocol.LINGER_S", 60)
     size = 8 << 20
     async with serving() as (_, address), connection(address) as (reader, writer):
         writer.write(POST + b"content-length: %d\r\n" % size + CLOSE + bytes(size))
@@ -153,8 +153,8 @@ async def test_head_gets_the_head_of_get_and_no_body():
 
 
 async def test_messages_in_fragments_are_taken_at_the_rate_of_other_messages(monkeypatch):
-    monkeypatch.setattr("raftbook.node.websocket_protocol.MAX_CONTROL_FRAMES_PER_S", 0)
-    monkeypatch.setattr("raftbook.node.websocket_protocol.MAX_TINY_FRAGMENTS_PER_S", 0)
+    monkeypatch.setattr("raftbook.server.websocket_protocol.MAX_CONTROL_FRAMES_PER_S", 0)
+    monkeypatch.setattr("raftbook.server.websocket_protocol.MAX_TINY_FRAGMENTS_PER_S", 0)
     ping = frame(TEXT, b"{", last=False) + frame(CONTINUATION, b'"op":"ping","request_id":7}', last=False)
     async with serving() as (_, address), connection(address) as (reader, writer):
         writer.write(UPGRADE + b"\r\n")

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import pytest
 import uvloop
 
+from raftbook.config.cluster import LimitsConfig
 from raftbook.json_format import command_from_fields
-from raftbook.node import http_server
-from raftbook.node.config import LimitsConfig
+from raftbook.server import server as http_server
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order
 from tests.support.server import free_listener, url_of

@@ -14,7 +14,7 @@ import structlog
 from websockets.asyncio.client import connect
 
 from raftbook.errors import ConfigError
-from raftbook.node.logs import PROVOKED, LogLimit, configure_logs
+from raftbook.logs import PROVOKED, LogLimit, configure_logs
 from raftbook.security.signing import ApiKey, format_key
 from raftbook.vocabulary.types import Role
 from tests.support.raw_http import answer_to, serving

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from raftbook.engine.journal import Journal
+from raftbook.engine.state.event_writer import Journal
 from raftbook.errors import NotHeldError, NotReadyError
 from raftbook.node.publisher import Publisher, Report
 from raftbook.vocabulary.execution import Execution

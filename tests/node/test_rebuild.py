@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 import msgspec
 import pytest
 
+from raftbook.config.cluster_file import load_config
 from raftbook.errors import ConfigError, DataFolderError
-from raftbook.node.config_file import load_config
-from raftbook.node.repair import set_aside
-from raftbook.replication.disk import FileDisk
+from raftbook.maintenance.repair import set_aside
+from raftbook.replication.storage.disk import FileDisk
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 

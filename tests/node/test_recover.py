@@ -7,11 +7,11 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from raftbook.config.cluster_file import load_config
 from raftbook.errors import DamagedLogError, DataFolderError, MajorityNeededError
-from raftbook.node.config_file import load_config
-from raftbook.node.repair import vote_alone
+from raftbook.maintenance.repair import vote_alone
 from raftbook.offline import StoredNode
-from raftbook.replication.messages import Binding
+from raftbook.replication.network.messages import Binding
 from tests.offline.written_node import ACME, WrittenNode
 from tests.support.single_node import single_node
 

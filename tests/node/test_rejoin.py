@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.node.rejoin import Rejoin, RejoinPhase
+from raftbook.maintenance.rejoin import Rejoin, RejoinPhase
 from raftbook.node.status import NodeStatus
 
 TIMEOUT_S = 30.0

@@ -5,19 +5,19 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from raftbook.config.cluster_file import load_config
 from raftbook.errors import ConfigError, DamagedLogError, DataFolderError, StorageError
+from raftbook.file_names import HISTORY_PATH
+from raftbook.maintenance.repair import set_aside, vote_alone
+from raftbook.maintenance.restore import Backup, restore_for_practice, restore_same_cluster
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.config_file import load_config
 from raftbook.node.known_nodes import KeptNodes
-from raftbook.node.repair import set_aside, vote_alone
-from raftbook.node.restore import Backup, restore_for_practice, restore_same_cluster
-from raftbook.node.runner import run
 from raftbook.offline import StoredNode, entry_to_json, node_to_json
 from raftbook.offline.backup import create_backup
-from raftbook.replication.binding import encode_cluster_id
-from raftbook.replication.messages import Binding
+from raftbook.process.node import run
+from raftbook.replication.network.binding import encode_cluster_id
+from raftbook.replication.network.messages import Binding
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
-from raftbook.vocabulary.file_names import HISTORY_PATH
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.offline.written_node import ACME, N1, WrittenNode, fingerprint, write_history
 

@@ -15,7 +15,8 @@ import pytest
 
 from cli.local_cluster import free_ports
 from raftbook.errors import StorageError
-from raftbook.node import http_server, runner
+from raftbook.process import node as runner
+from raftbook.server import server as http_server
 from tests.support.direct_service import DirectService
 from tests.support.server import free_listener, url_of
 
@@ -87,8 +88,8 @@ def test_clients_get_what_the_node_does_not_need(limit, for_clients, monkeypatch
 RUN_UNTIL = """
 import sys
 from pathlib import Path
-from raftbook.node.config import ClusterConfig, Config, NodeConfig
-from raftbook.node.runner import halt, run
+from raftbook.config.cluster import ClusterConfig, Config, NodeConfig
+from raftbook.process.node import halt, run
 
 folder, peer_port, api_port, condition = sys.argv[1:]
 node = NodeConfig(id="n1", peer_address=f"127.0.0.1:{peer_port}", api_address=f"127.0.0.1:{api_port}")

@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING
 import pytest
 from structlog.testing import capture_logs
 
+from raftbook.config.cluster import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, RaftConfig
 from raftbook.errors import NotEnabledError, NotReadyError, StorageFullError
 from raftbook.member.releases import BEFORE_LEVELS
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node import service as service_module
-from raftbook.node.config import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, RaftConfig
 from raftbook.node.service import ENCODED_AT_ONCE, NodeService
-from raftbook.replication.disk import FileDisk
-from raftbook.replication.messages import PROTOCOL_VERSION, AppendEntries, Hello, NodeReport
-from raftbook.replication.messages import WallClock as WallClockMessage
-from raftbook.replication.storage_space import StorageFigures
+from raftbook.replication.network.messages import PROTOCOL_VERSION, AppendEntries, Hello, NodeReport
+from raftbook.replication.network.messages import WallClock as WallClockMessage
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.storage_space import StorageFigures
 from raftbook.vocabulary.commands import AddInstrument, AddNode, NewOrder, RaiseLevel, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
 from tests.support.small_file_system import fill, small_file_system
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from pathlib import Path
 
-    from raftbook.replication.messages import Message
+    from raftbook.replication.network.messages import Message
 
 ORDER = NewOrder("ACME", "alice", "order-1", Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(100, 0), Number(1, 0))
 

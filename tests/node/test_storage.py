@@ -13,17 +13,17 @@ import pytest
 from raftbook.errors import StateDivergedError, StorageError
 from raftbook.node.log_writer import LogWriter
 from raftbook.node.snapshots import SnapshotWriter, prepare
-from raftbook.replication.disk import FileDisk
-from raftbook.replication.snapshot_store import SnapshotStore
-from raftbook.replication.storage_space import DiskWatch, StorageFigures
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog, inspect
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.snapshot_store import SnapshotStore
+from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog, inspect
 from raftbook.simulation.disk import PowerLossError, SimulatedDisk
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from raftbook.replication.snapshot_store import SnapshotInfo
+    from raftbook.replication.storage.snapshot_store import SnapshotInfo
 
 IDENTITY = Identity("c", "n1")
 

@@ -18,10 +18,10 @@ from raftbook.errors import (
     StateDivergedError,
     StorageFullError,
 )
+from raftbook.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.history.store import Store
 from raftbook.offline import StoredNode, backup
 from raftbook.offline.backup import CheckedHistory, create_backup, verify_backup
-from raftbook.vocabulary.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.vocabulary.types import Side
 from tests.offline.written_node import ACME, N1, WrittenNode, order, write_history
 from tests.support.single_node import single_node

@@ -11,7 +11,7 @@ import pytest
 from raftbook.errors import DataFolderError, StorageError
 from raftbook.offline import StoredNode, entry_to_json, node_to_json
 from raftbook.offline.node_folder import ReadOnlyDisk
-from raftbook.replication.disk import FileDisk
+from raftbook.replication.storage.disk import FileDisk
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 from tests.offline.written_node import ACME, NO_OP, WrittenNode, fingerprint

@@ -18,8 +18,8 @@ from raftbook.offline import (
     state_to_json,
 )
 from raftbook.replication.journal import REGULAR_COMMAND
-from raftbook.replication.log_records import HEADER_BYTES
 from raftbook.replication.membership import encode_voters
+from raftbook.replication.storage.log_records import HEADER_BYTES
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.commands import CancelOrder, Malformed, Tick
 from raftbook.vocabulary.types import TimeInForce

@@ -7,11 +7,11 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from raftbook.history.store import Store
-from raftbook.replication.disk import FileDisk
 from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.replication.membership import decode_voters
-from raftbook.replication.snapshot_store import SnapshotStore
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.snapshot_store import SnapshotStore
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import AddInstrument, NewOrder

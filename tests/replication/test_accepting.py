@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 
 from raftbook import listening
 from raftbook.listening import Acceptor, connect_protocol
-from raftbook.replication.transport import TcpPeerTransport, TlsContexts, TransportLimits
+from raftbook.replication.network.transport import TcpPeerTransport, TlsContexts, TransportLimits
 from tests.support.certificates import make_certificates
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftbook.errors import DataFolderError, StorageError, StorageFullError
-from raftbook.replication.disk import FileDisk
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from tests.support.small_file_system import fill as fill_up
 from tests.support.small_file_system import small_file_system
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftbook.errors import ProtocolError
-from raftbook.replication.frames import HEADER_SIZE_BYTES, FrameDecoder, encode_frame
+from raftbook.replication.network.frames import HEADER_SIZE_BYTES, FrameDecoder, encode_frame
 
 EPOCH = 2**62 + 5
 PAYLOADS = st.lists(st.binary(max_size=300), max_size=20)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from raftbook.replication.guard import Comparison, Conflict, Mismatch, Verified, log_is_current
 from raftbook.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND, Journal
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.simulation.disk import SimulatedDisk
 
 

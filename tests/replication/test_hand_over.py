@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raftbook.replication.elections import HandOver, choose_successor
-from raftbook.replication.messages import TermNotice, TimeoutNow, VoteReply, VoteRequest
+from raftbook.replication.network.messages import TermNotice, TimeoutNow, VoteReply, VoteRequest
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.raft_core import CANDIDATE, FOLLOWER
 from raftbook.replication.replicator import Progress
@@ -21,7 +21,7 @@ from tests.tiers import seeds
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raftbook.replication.messages import Message
+    from raftbook.replication.network.messages import Message
     from raftbook.simulation.node import SimulatedNode
 
 LONGEST_GAP_S = 0.1

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from raftbook.replication.journal import Journal
 from raftbook.replication.membership import VOTERS_COMMAND, encode_voters
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.simulation.disk import SimulatedDisk
 
 IDENTITY = Identity("c", "n1")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.replication.messages import VoteRequest
+from raftbook.replication.network.messages import VoteRequest
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from tests.replication.test_raft_node import Recorder

@@ -19,7 +19,7 @@ from raftbook.replication.membership import (
     is_majority,
     next_step,
 )
-from raftbook.replication.messages import AppendEntries, CommitNotice, VoteRequest
+from raftbook.replication.network.messages import AppendEntries, CommitNotice, VoteRequest
 from raftbook.replication.raft_node import RaftNode
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.invariants import InvariantError, Invariants
@@ -28,7 +28,7 @@ from tests.replication.test_raft_node import Recorder
 from tests.tiers import seeds
 
 if TYPE_CHECKING:
-    from raftbook.replication.messages import Message
+    from raftbook.replication.network.messages import Message
     from raftbook.simulation.node import SimulatedNode
 
 ABLE = Follower(answers=True, is_trusted=True, missing_entries=3)

@@ -11,7 +11,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftbook.errors import ProtocolError
-from raftbook.replication.messages import (
+from raftbook.replication.network.messages import (
     AppendEntries,
     AppendReply,
     Binding,

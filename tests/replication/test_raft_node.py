@@ -6,18 +6,25 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.replication.messages import AppendEntries, AppendReply, CommitNotice, TermNotice, VoteReply, VoteRequest
+from raftbook.replication.network.messages import (
+    AppendEntries,
+    AppendReply,
+    CommitNotice,
+    TermNotice,
+    VoteReply,
+    VoteRequest,
+)
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.outbox import Outbox
 from raftbook.replication.raft_core import CANDIDATE
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.disk import SimulatedDisk
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raftbook.replication.messages import Message
+    from raftbook.replication.network.messages import Message
     from raftbook.simulation.node import SimulatedNode
 
 

@@ -10,7 +10,7 @@ import pytest
 from raftbook.errors import SnapshotError
 from raftbook.replication import snapshot_transfer
 from raftbook.replication.elections import Ballot, Standing
-from raftbook.replication.messages import AppendEntries, SnapshotChunk, SnapshotReply
+from raftbook.replication.network.messages import AppendEntries, SnapshotChunk, SnapshotReply
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.snapshot_transfer import Installation
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from raftbook.replication.journal import Journal
-from raftbook.replication.messages import AppendReply
+from raftbook.replication.network.messages import AppendReply
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.replicator import Replicator
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.simulation.disk import SimulatedDisk
 
 HEARTBEAT_S = 0.05

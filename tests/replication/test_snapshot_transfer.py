@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftbook.errors import SnapshotError
-from raftbook.replication.messages import SnapshotChunk
-from raftbook.replication.snapshot_store import SnapshotInfo, SnapshotStore, body_digest
+from raftbook.replication.network.messages import SnapshotChunk
 from raftbook.replication.snapshot_transfer import MAX_SNAPSHOT_BYTES, SnapshotCollector
-from raftbook.replication.write_ahead_log import Identity
+from raftbook.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore, body_digest
+from raftbook.replication.storage.write_ahead_log import Identity
 from raftbook.simulation.disk import SimulatedDisk
 
 N1 = Identity("local-3", "n1")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftbook.member.room import Room
-from raftbook.replication.disk import RESERVE_STEP_BYTES
-from raftbook.replication.storage_space import (
+from raftbook.replication.storage.disk import RESERVE_STEP_BYTES
+from raftbook.replication.storage.storage_space import (
     DEFAULT_MARGIN_BYTES,
     MAX_RESERVE_FILE_BYTES,
     DiskWatch,

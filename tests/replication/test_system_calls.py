@@ -9,7 +9,7 @@ import os
 import pytest
 
 from raftbook.errors import StorageError
-from raftbook.replication.disk import FileDisk
+from raftbook.replication.storage.disk import FileDisk
 
 F_FULLFSYNC = 51
 """Its number on macOS. Linux does not have that command."""

@@ -13,11 +13,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.errors import AddressInUseError, ConfigError, ProtocolError
-from raftbook.replication import transport as transport_module
-from raftbook.replication.frames import HANDSHAKE_EPOCH, KEEP_ALIVE, FrameDecoder, encode_frame
-from raftbook.replication.inquiry import Greeting, inquire
-from raftbook.replication.log_segments import Identity
-from raftbook.replication.messages import (
+from raftbook.replication.network import transport as transport_module
+from raftbook.replication.network.frames import HANDSHAKE_EPOCH, KEEP_ALIVE, FrameDecoder, encode_frame
+from raftbook.replication.network.inquiry import Greeting, inquire
+from raftbook.replication.network.messages import (
     CLUSTER_ID_VERSION,
     OLDEST_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
@@ -33,13 +32,14 @@ from raftbook.replication.messages import (
     decode_handshake,
     encode,
 )
-from raftbook.replication.transport import TcpPeerTransport, TransportLimits
+from raftbook.replication.network.transport import TcpPeerTransport, TransportLimits
+from raftbook.replication.storage.log_segments import Identity
 from tests.support.tcp_proxy import TcpProxy
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from raftbook.replication.transport import PeerConnection
+    from raftbook.replication.network.transport import PeerConnection
 
 CLUSTER = "test-3"
 HOST = "127.0.0.1"

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 from structlog.testing import capture_logs
 
-from raftbook.replication.messages import Message, TermNotice
-from raftbook.replication.transport import TcpPeerTransport, TlsContexts
+from raftbook.replication.network.messages import Message, TermNotice
+from raftbook.replication.network.transport import TcpPeerTransport, TlsContexts
 
 if TYPE_CHECKING:
     from collections.abc import Callable

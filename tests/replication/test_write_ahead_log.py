@@ -7,9 +7,9 @@ from random import Random
 import pytest
 
 from raftbook.errors import DamagedLogError, DataFolderError, StorageFullError
-from raftbook.replication.disk import FileDisk
-from raftbook.replication.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_record
-from raftbook.replication.write_ahead_log import Identity, RecoveredLog, WriteAheadLog, inspect
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_record
+from raftbook.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog, inspect
 from raftbook.simulation.disk import PowerLossError, SimulatedDisk
 
 N1 = Identity("local-3", "n1")

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from raftbook.errors import StorageError
-from raftbook.replication.write_ahead_log import Identity, RecoveredLog, WriteAheadLog
+from raftbook.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog
 from raftbook.simulation.disk import PowerLossError, SimulatedDisk
 from tests.support.effort import tries
 

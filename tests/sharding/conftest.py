@@ -8,9 +8,9 @@ import httpx
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.gateway import make_app
-from raftbook.node.config import LimitsConfig, SecurityConfig
-from raftbook.sharding.gateway import ShardGateway
+from raftbook.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.doors.v1.door import make_app
+from raftbook.process.gateway import ShardGateway
 from raftbook.sharding.map_file import GatewayFile
 from raftbook.sharding.shard_map import Shard, ShardMap
 from raftbook.sharding.shards import Upstream

@@ -13,11 +13,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
+from raftbook.config.cluster import SecurityConfig
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import ConfigError
-from raftbook.gateway import make_app
-from raftbook.node.config import SecurityConfig
+from raftbook.process.gateway import NAME, checked_address, load_tls, make_server, reload
 from raftbook.security.tls import client_context
-from raftbook.sharding.gateway import NAME, checked_address, load_tls, make_server, reload
 from raftbook.sharding.map_file import load_gateway_file, parse_gateway_file
 from raftbook.sharding.shards import Upstream
 from tests.sharding.conftest import add_instruments
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
+    from raftbook.process.gateway import ShardGateway
     from raftbook.security.tls import NodeTls
-    from raftbook.sharding.gateway import ShardGateway
     from raftbook.sharding.map_file import GatewayFile
     from raftbook.sharding.shard_map import Shard
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from raftbook.config.cluster_file import load_config
 from raftbook.errors import ConfigError, InvalidCommandError, ProblemError
 from raftbook.json_format import fields_from_json
-from raftbook.node.config_file import load_config
 from raftbook.sharding.map_file import load_gateway_file, parse_gateway_file
 from raftbook.sharding.shard_map import OrderName, Shard, ShardMap
 

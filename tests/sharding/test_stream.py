@@ -11,10 +11,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
+from raftbook.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.doors.v1.door import make_app
 from raftbook.errors import ProblemError
-from raftbook.gateway import make_app
-from raftbook.node.config import LimitsConfig, SecurityConfig
-from raftbook.sharding.gateway import ShardGateway
+from raftbook.process.gateway import ShardGateway
 from raftbook.sharding.map_file import GatewayFile
 from raftbook.sharding.shard_map import Shard, ShardMap
 from tests.sharding.conftest import SYMBOLS, add_instruments
@@ -69,7 +69,7 @@ async def test_orders_in_all_shards_are_canceled_when_the_connection_ends(stream
 
 
 async def test_orders_that_a_shard_has_not_canceled_are_logged(streams, monkeypatch):
-    monkeypatch.setattr("raftbook.sharding.stream.SUBMISSION_WAIT_S", 0.1)
+    monkeypatch.setattr("raftbook.sharding.desk.SUBMISSION_WAIT_S", 0.1)
     with capture_logs() as logs:
         async with open_stream(streams.url) as client:
             await client.ask("cancel_on_disconnect", account="alice")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.replication.messages import OLDEST_PROTOCOL_VERSION, WallClock
+from raftbook.replication.network.messages import OLDEST_PROTOCOL_VERSION, WallClock
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import limit

@@ -7,9 +7,9 @@ import random
 import pytest
 
 from raftbook.errors import DamagedLogError, SnapshotError, StorageError, StorageFullError
-from raftbook.replication.disk import RESERVE_STEP_BYTES, FileDisk
-from raftbook.replication.snapshot_store import SnapshotStore
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.storage.disk import RESERVE_STEP_BYTES, FileDisk
+from raftbook.replication.storage.snapshot_store import SnapshotStore
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.simulation.disk import PowerLossError, SimulatedDisk
 
 N1 = Identity("local-3", "n1")

@@ -7,9 +7,9 @@ import json
 import pytest
 
 from raftbook.errors import StateDivergedError
+from raftbook.file_names import EVIDENCE_NAME
 from raftbook.member.storage_folder import EVIDENCE_STATE_NAME
 from raftbook.vocabulary import decode_snapshot
-from raftbook.vocabulary.file_names import EVIDENCE_NAME
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import limit
 from tests.simulation.markets import acme_cluster

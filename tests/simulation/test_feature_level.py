@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from raftbook.errors import BusyError, NotEnabledError
-from raftbook.replication.messages import OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION
+from raftbook.replication.network.messages import OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL

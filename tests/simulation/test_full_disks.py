@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.errors import StorageFullError
-from raftbook.replication.messages import SnapshotChunk
+from raftbook.replication.network.messages import SnapshotChunk
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import limit

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.engine import Side, TimeInForce, matching
-from raftbook.engine.order import PriceLevel
+from raftbook.engine import Side, TimeInForce
+from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.trading import matching
 from raftbook.replication.journal import Journal
 from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.invariants import InvariantError

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raftbook.config.cluster_file import parse_config
 from raftbook.errors import ConfigError
-from raftbook.node.config_file import parse_config
 
 if TYPE_CHECKING:
-    from raftbook.node.config import Config
+    from raftbook.config.cluster import Config
 
 MINIMAL = """
 [cluster]

@@ -10,9 +10,9 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, ClassVar, NamedTuple
 
+from raftbook.config.cluster import ClusterConfig, Config, LimitsConfig, NodeConfig
 from raftbook.errors import BusyError, NoQuorumError, NotHeldError, NotReadyError
 from raftbook.member.releases import check_level
-from raftbook.node.config import ClusterConfig, Config, LimitsConfig, NodeConfig
 from raftbook.node.feed_keeper import FeedKeeper
 from raftbook.node.known_nodes import KnownNodes, known_nodes
 from raftbook.node.publisher import Report

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import httpx
 import msgspec
 
-from raftbook.gateway import make_app
-from raftbook.node.config import SecurityConfig
+from raftbook.config.cluster import SecurityConfig
+from raftbook.doors.v1.door import make_app
 from raftbook.security.signing import STREAM_TARGET
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number, Role

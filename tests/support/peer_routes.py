@@ -26,7 +26,7 @@ def install() -> None:
     """In a new process, before it becomes a node."""
     if VARIABLE not in os.environ:
         return
-    from raftbook.replication.transport import TcpPeerTransport  # noqa: PLC0415 (others load less)
+    from raftbook.replication.network.transport import TcpPeerTransport  # noqa: PLC0415 (others load less)
 
     routes = json.loads(os.environ[VARIABLE])
     dial = TcpPeerTransport._dial

@@ -41,7 +41,7 @@ _IMPORTED = [
         "cli.orders",
     ),
     *("cli.simulate", "cli.watch", "cli.bench", "cli.demo.command", "cli.top.command", "cli.errors"),
-    *("raftbook.node.runner", "raftbook.client.client", "raftbook.client.verification", "uvloop"),
+    *("raftbook.process.node", "raftbook.client.client", "raftbook.client.verification", "uvloop"),
     *("anyio._backends._asyncio", "httpcore", "websockets.asyncio.client", __name__),
 ]
 _FIRST_DESCRIPTOR = 3

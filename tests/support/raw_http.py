@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from raftbook.node.config import SecurityConfig
-from raftbook.node.http_server import HttpServer
+from raftbook.config.cluster import SecurityConfig
+from raftbook.server.server import HttpServer
 from tests.support.direct_service import DirectService, make_config
 from tests.support.server import free_listener
 

@@ -6,8 +6,8 @@ import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from raftbook.node.config import LimitsConfig
-from raftbook.node.http_server import BoundedServer
+from raftbook.config.cluster import LimitsConfig
+from raftbook.server.server import BoundedServer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

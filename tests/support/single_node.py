@@ -8,10 +8,18 @@ import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
+from raftbook.config.cluster import (
+    ClusterConfig,
+    Config,
+    Durability,
+    HistoryConfig,
+    LimitsConfig,
+    NodeConfig,
+    RaftConfig,
+)
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.config import ClusterConfig, Config, Durability, HistoryConfig, LimitsConfig, NodeConfig, RaftConfig
 from raftbook.node.service import NodeService
-from raftbook.replication.transport import TcpPeerTransport
+from raftbook.replication.network.transport import TcpPeerTransport
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import httpx
 
-from raftbook.gateway import make_app
+from raftbook.doors.v1.door import make_app
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve
@@ -16,7 +16,7 @@ from tests.support.server import free_listener, serve
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from raftbook.gateway.stream import Stream
+    from raftbook.doors.v1.stream.node_session import Stream
 
 
 class StreamMarket:

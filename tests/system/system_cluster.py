@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from cli.local_cluster import ACME, free_ports
-from raftbook.node.config import LimitsConfig
-from raftbook.node.config_file import load_config
+from raftbook.config.cluster import LimitsConfig
+from raftbook.config.cluster_file import load_config
 from tests.support import peer_routes
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.tcp_proxy import TcpProxy
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
-    from raftbook.node.config import Config, SecurityConfig
+    from raftbook.config.cluster import Config, SecurityConfig
     from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 
 DEADLINE_S: Final = 60.0

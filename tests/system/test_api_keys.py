@@ -10,8 +10,8 @@ import msgspec
 
 from cli.local_cluster import PROJECT_FOLDER
 from raftbook.client import RaftbookClient
+from raftbook.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.errors import ProblemError
-from raftbook.node.config import LimitsConfig, SecurityConfig
 from raftbook.security.signing import NODE_HEADER, format_key, parse_key
 from raftbook.vocabulary.commands import CreateKey
 from raftbook.vocabulary.types import Role

@@ -6,12 +6,12 @@ import asyncio
 import json
 from pathlib import Path
 
-from raftbook.node.runner import EXIT_HALTED
 from raftbook.offline import StoredNode
-from raftbook.replication.disk import FileDisk
+from raftbook.process.node import EXIT_HALTED
 from raftbook.replication.journal import REGULAR_COMMAND
-from raftbook.replication.snapshot_store import SnapshotStore
-from raftbook.replication.write_ahead_log import Identity, inspect
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.snapshot_store import SnapshotStore
+from raftbook.replication.storage.write_ahead_log import Identity, inspect
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import NewOrder

@@ -9,8 +9,8 @@ import msgspec
 
 from cli.errors import ExitCode
 from raftbook.client import RaftbookClient
-from raftbook.node.config import SecurityConfig
-from raftbook.node.runner import EXIT_HALTED
+from raftbook.config.cluster import SecurityConfig
+from raftbook.process.node import EXIT_HALTED
 from raftbook.security.signing import format_key
 from tests.support.certificates import make_certificates
 from tests.support.sample_orders import order

@@ -7,8 +7,8 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from raftbook.config.cluster import LimitsConfig
 from raftbook.errors import NotHeldError
-from raftbook.node.config import LimitsConfig
 from raftbook.offline import StoredNode
 from tests.system.clients import Clients
 from tests.system.log_checks import check_against_logs

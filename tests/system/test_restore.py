@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raftbook import RaftbookClient
+from raftbook.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.config.cluster_file import dumps
 from raftbook.errors import ProblemError
-from raftbook.node.config import LimitsConfig, SecurityConfig
-from raftbook.node.config_file import dumps
 from raftbook.offline import StoredNode
 from raftbook.offline.backup import verify_backup
 from tests.support.certificates import make_certificates

@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from cli.local_cluster import PROJECT_FOLDER
-from raftbook.node.config import LimitsConfig
+from raftbook.config.cluster import LimitsConfig
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.documented_commands import reader, steps_of
 from tests.support.earlier_release import WITH_LEVEL_3, WITHOUT_LEVELS, install_earlier_release

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from raftbook.node.config import LimitsConfig
+from raftbook.config.cluster import LimitsConfig
 from tests.support.small_file_system import fill, small_file_system
 from tests.system.clients import POLL_S, Clients, new_order
 from tests.system.log_checks import check_against_logs

@@ -23,10 +23,17 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.node.config import LimitsConfig, SecurityConfig
-from raftbook.node.config_file import dumps
-from raftbook.replication.frames import HANDSHAKE_EPOCH, HEADER_SIZE_BYTES, encode_frame
-from raftbook.replication.messages import PROTOCOL_VERSION, ClusterNotice, Hello, Refusal, decode_handshake, encode
+from raftbook.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.config.cluster_file import dumps
+from raftbook.replication.network.frames import HANDSHAKE_EPOCH, HEADER_SIZE_BYTES, encode_frame
+from raftbook.replication.network.messages import (
+    PROTOCOL_VERSION,
+    ClusterNotice,
+    Hello,
+    Refusal,
+    decode_handshake,
+    encode,
+)
 from raftbook.security.certificate_files import CertificateFolder
 from raftbook.security.tls import client_context
 from tests.support.certificates import expire, make_certificates

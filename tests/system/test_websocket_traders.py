@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.node.config import LimitsConfig
+from raftbook.config.cluster import LimitsConfig
 from tests.system.traders.run import run
 
 

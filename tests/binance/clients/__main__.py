@@ -18,7 +18,7 @@ import msgspec
 
 from cli.local_cluster import LocalCluster
 from raftbook.client import RaftbookClient
-from raftbook.node.config import BinanceConfig, LimitsConfig, SecurityConfig
+from raftbook.config.cluster import BinanceConfig, LimitsConfig, SecurityConfig
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.types import Number, Role

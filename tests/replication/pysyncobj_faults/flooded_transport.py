@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from raftbook.listening import ListenAddress
-from raftbook.replication.transport import TcpPeerTransport, TransportLimits
+from raftbook.replication.network.transport import TcpPeerTransport, TransportLimits
 from tests.replication.pysyncobj_faults.limits import leave_descriptors, start_flood
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.replication.messages import IntakeDelta
+from raftbook.replication.network.messages import IntakeDelta
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number
@@ -14,7 +14,7 @@ from tests.replication.pysyncobj_faults.scenarios import run
 from tests.replication.test_raft_node import Recorder, make_cluster
 
 if TYPE_CHECKING:
-    from raftbook.replication.messages import Message
+    from raftbook.replication.network.messages import Message
     from raftbook.replication.ordered_log import StateReplica
     from raftbook.simulation.node import SimulatedNode
     from raftbook.vocabulary.execution import Execution

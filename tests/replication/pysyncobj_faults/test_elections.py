@@ -6,7 +6,7 @@ import pickle
 
 import pytest
 
-from raftbook.replication.messages import AppendEntries
+from raftbook.replication.network.messages import AppendEntries
 from tests.replication.pysyncobj_faults.scenarios import run
 from tests.replication.test_raft_node import make_cluster
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.replication.messages import AppendEntries, AppendReply, SnapshotChunk, SnapshotReply
+from raftbook.replication.network.messages import AppendEntries, AppendReply, SnapshotChunk, SnapshotReply
 from raftbook.replication.ordered_log import RaftSettings
 from tests.replication.pysyncobj_faults.scenarios import run
 from tests.replication.test_raft_node import Recorder, entries_of, make_cluster

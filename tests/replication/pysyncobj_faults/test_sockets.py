@@ -10,9 +10,9 @@ import sys
 
 import pytest
 
-from raftbook.replication.binding import ID_COMMAND
 from raftbook.replication.membership import VOTERS_COMMAND
-from raftbook.replication.messages import AppendEntries
+from raftbook.replication.network.binding import ID_COMMAND
+from raftbook.replication.network.messages import AppendEntries
 from tests.replication.pysyncobj_faults.scenarios import PROJECT_ROOT, run
 from tests.replication.test_raft_node import entries_of, make_cluster
 

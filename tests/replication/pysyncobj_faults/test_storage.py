@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftbook.errors import StorageError
-from raftbook.replication.disk import FileDisk
-from raftbook.replication.messages import VoteReply, VoteRequest
-from raftbook.replication.write_ahead_log import Identity, WriteAheadLog
+from raftbook.replication.network.messages import VoteReply, VoteRequest
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from tests.replication.pysyncobj_faults.limits import files_of_at_most
 from tests.replication.pysyncobj_faults.scenarios import run
 from tests.replication.test_raft_node import Recorder, entries_of, make_cluster

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from raftbook.config.cluster import LimitsConfig
 from raftbook.errors import RaftbookError
-from raftbook.node.config import LimitsConfig
-from raftbook.replication.disk import FileDisk
-from raftbook.replication.write_ahead_log import inspect
+from raftbook.replication.storage.disk import FileDisk
+from raftbook.replication.storage.write_ahead_log import inspect
 from tests.support import peer_routes
 from tests.system.chaos.injected_faults import InjectedFaults, build_library
 from tests.system.chaos.node_exits import Life, judge
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from raftbook.node.config import Config
+    from raftbook.config.cluster import Config
     from tests.system.chaos.capabilities import Capabilities
 
 RESERVE_BYTES: Final = 4 << 20

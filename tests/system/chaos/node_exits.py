@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from cli.errors import ExitCode
-from raftbook.node.runner import EXIT_DONE, EXIT_HALTED, EXIT_REFUSED
+from raftbook.process.node import EXIT_DONE, EXIT_HALTED, EXIT_REFUSED
 
 KILLED: Final = -9
 TERMINATED: Final = -15

@@ -12,7 +12,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from raftbook.node.config import LimitsConfig
+from raftbook.config.cluster import LimitsConfig
 from tests.system.system_cluster import SystemCluster
 from tests.system.traders.run import run
 

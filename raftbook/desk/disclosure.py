@@ -1,0 +1,95 @@
+"""What a caller may see of a report.
+
+A report has everything that its command caused: also trades with orders of others, and the new states of those orders.
+A caller with a key for some accounts gets the events of these accounts, and what is public.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, final
+
+from librt.strings import BytesWriter
+from msgspec import Raw
+
+from raftbook.desk.caller import Caller
+from raftbook.feed.accounts import accounts_of, is_public, without_others
+from raftbook.json_format import Json, dumps, event_to_json, report_to_json
+from raftbook.json_format.report_text import write_report
+from raftbook.node.publisher import Report
+from raftbook.node.service import NodeService
+from raftbook.server.formats.slices import Items
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.events import Event
+from raftbook.vocabulary.execution import Execution
+
+MANY_EVENTS: Final = 100
+"""A report with more events is written in slices."""
+_Raw: Final = Raw
+
+
+@final
+class ReportWriter:
+    """Writes reports as one caller may see them. They must be its own (`is_own`)."""
+
+    def __init__(self, service: NodeService, caller: Caller) -> None:
+        self._instruments = service.state.exchange.instruments
+        self._caller = caller
+        self._sees_all = caller.sees_all
+        self._out = BytesWriter()
+
+    def write(self, out: BytesWriter, report: Report) -> None:
+        """The report as JSON text, at the end of `out`."""
+        execution = report.execution
+        if execution is None or self._may_have_secrets(execution):
+            out.write(dumps(self.json(report)))
+        else:
+            write_report(out, execution, self._instruments)
+
+    def json(self, report: Report) -> Json:
+        execution = report.execution
+        if execution is None or not self._may_have_secrets(execution):
+            return report_to_json(report.origin, report.sequence, execution, self._instruments)
+        execution = execution.replaced(events=_visible(execution, self._caller))
+        json: dict[str, Any] = report_to_json(report.origin, report.sequence, execution, self._instruments)
+        json["events"] = [without_others(event, self._caller.is_for) for event in json["events"]]
+        return json
+
+    def document(self, report: Report | Json) -> Json | Raw:
+        """The report in an HTTP answer. The events of a long one are Items. JSON stays as it is."""
+        if not isinstance(report, Report):
+            return report
+        execution = report.execution
+        if execution is None or execution.event_count <= MANY_EVENTS:
+            self._out.truncate(0)
+            self.write(self._out, report)
+            return _Raw(self._out.getvalue())
+        # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
+        json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self._instruments)
+        json["events"] = Items(_visible(execution, self._caller), self._event_json)
+        return json
+
+    def _event_json(self, event: Event) -> Json:
+        return without_others(event_to_json(event, self._instruments), self._caller.is_for)
+
+    def _may_have_secrets(self, execution: Execution) -> bool:
+        """If a command about an order has only one event, that event is about this order."""
+        return not self._sees_all and (execution.event_count != 1 or execution.order_at == NONE)
+
+
+def is_own(execution: Execution, caller: Caller) -> bool:
+    """Whether an account of the caller submitted it. Always true if the caller may see all accounts."""
+    if caller.sees_all:
+        return True
+    if execution.order is not None:
+        return caller.is_for(execution.order.account)
+    return any(not is_public(last) and _concerns(last, caller) for last in execution.events[-1:])
+
+
+def _concerns(event: Event, caller: Caller) -> bool:
+    return any(caller.is_for(account) for account in accounts_of(event))
+
+
+def _visible(execution: Execution, caller: Caller) -> tuple[Event, ...]:
+    if caller.sees_all:
+        return execution.events
+    return tuple(event for event in execution.events if is_public(event) or _concerns(event, caller))

@@ -1,0 +1,1 @@
+"""Sends the feeds to connections."""

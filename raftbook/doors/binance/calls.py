@@ -1,0 +1,226 @@
+"""What the declaration of a request consists of, and what its handler gets.
+
+Both ways in, HTTP and /ws-api, give the parameters as texts: numbers and `true` as they were written, lists as JSON.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, NamedTuple, TypeVar
+
+import msgspec
+
+from raftbook.desk.caller import Caller
+from raftbook.doors.binance.errors import INVALID_SYMBOL, MALFORMED, NOT_REQUIRED, UNREAD, BinanceError
+from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.node.service import NodeService
+from raftbook.server.formats.slices import Slices
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
+
+_T = TypeVar("_T")
+
+TIMEOUT_S: Final = 5.0
+"""For the answer of the history."""
+
+_MOST_MILLISECONDS: Final = 10**14
+"""A larger time is in microseconds."""
+_LATEST: Final = MAX_INTEGER // 2
+"""Later times count as this one, in the year 2116, so that what is added to them still fits 64 bits."""
+
+
+class Signer(NamedTuple):
+    """Who sent a request. `account` is the one that its key is for."""
+
+    caller: Caller
+    account: str
+    not_after: int | None
+    """In ns. The request is not valid any more after this log time."""
+    order_id: str
+    """The client order id for an order that has none. A copy of the request has the same."""
+
+
+class Counts:
+    """How many requests each address has sent in the present interval, or how many orders each account."""
+
+    MOST_NAMES: Final = 20_000
+
+    def __init__(self, interval_s: int) -> None:
+        self._interval_s = interval_s
+        self._interval = 0
+        self._counts: dict[str, int] = {}
+
+    def add(self, name: str) -> int:
+        """Count one more, and return how many there are."""
+        count = self._counts[name] = self.of(name) + 1
+        return count
+
+    def of(self, name: str) -> int:
+        interval = int(time.monotonic() // self._interval_s)
+        if interval != self._interval or len(self._counts) >= self.MOST_NAMES:
+            self._interval = interval
+            self._counts.clear()
+        return self._counts.get(name, 0)
+
+
+class Call(NamedTuple):
+    """A request with the values of its parameters by name: what was sent, the default, or None.
+
+    Large answers of one `client` wait for each other; see server/formats/slices.py.
+    """
+
+    service: NodeService
+    slices: Slices
+    client: str
+    values: Mapping[str, Any]
+    order_counts: Counts
+    """How many orders each account has sent."""
+    signer: Signer | None = None
+    """Who sent it, if the request needs a key."""
+
+    @property
+    def known_signer(self) -> Signer:
+        """Of a request that needs a key."""
+        assert self.signer is not None, "the request is declared without a role"
+        return self.signer
+
+    def instrument(self) -> Instrument:
+        """That of the parameter `symbol`."""
+        instrument = self.service.state.exchange.instruments.get(self.values["symbol"])
+        if instrument is None or not is_listed(instrument):
+            raise BinanceError(INVALID_SYMBOL)
+        return instrument
+
+
+def is_listed(instrument: Instrument) -> bool:
+    """Whether Binance's clients can trade it: they need its assets, and stream names have it in small letters."""
+    return instrument.base_asset is not None and instrument.symbol == instrument.symbol.upper()
+
+
+Handler = Callable[[Call], Awaitable[object]]
+"""Its answer is a document of plain values, Raw JSON and Items."""
+
+
+class Parameter(NamedTuple):
+    """`read` makes the value of a text. It raises ValueError if the text is not valid."""
+
+    read: Callable[[str], Any]
+    default: Any = None
+    is_required: bool = False
+
+
+class Request:
+    """A request, such as `GET /api/v3/depth`. On /ws-api it is called `name`, or is not there if it has none.
+
+    `role` is what the key that signs it must have at least. Public requests have none.
+    """
+
+    __slots__ = ("_defaults", "_parameters", "_required", "handle", "method", "name", "path", "role")
+
+    def __init__(
+        self, http: str, name: str, handle: Handler, role: Role | None = None, /, **parameters: Parameter
+    ) -> None:
+        self.method, _, self.path = http.partition(" ")
+        self.name = name
+        self.handle = handle
+        self.role = role
+        self._parameters = parameters
+        self._defaults = {name: parameter.default for name, parameter in parameters.items()}
+        self._required = [name for name, parameter in parameters.items() if parameter.is_required]
+
+    def read(self, given: Mapping[str, str]) -> dict[str, Any]:
+        """The values of all its parameters. Raises BinanceError for what is unknown, missing or malformed."""
+        values = self._defaults.copy()
+        for name, text in given.items():
+            parameter = self._parameters.get(name)
+            if parameter is None:
+                raise BinanceError(UNREAD)
+            try:
+                values[name] = parameter.read(text)
+            except ValueError:
+                raise BinanceError(NOT_REQUIRED if parameter is NOT_OFFERED else MALFORMED, name) from None
+        for name in self._required:
+            if name not in given:
+                raise BinanceError(MALFORMED, name)
+        return values
+
+
+# --- Values -----------------------------------------------------------------------------------------------------------
+
+
+def _texts(text: str) -> list[str]:
+    """A JSON array of texts, or one text."""
+    if text[:1] != "[":
+        return [TEXT.read(text)]
+    try:
+        return msgspec.json.decode(text, type=list[str])
+    except msgspec.MsgspecError as error:
+        raise ValueError from error
+
+
+def whole_number(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) < 20):
+        raise ValueError
+    return min(int(text), MAX_INTEGER)
+
+
+def _time(text: str) -> int:
+    """In ns. Clients send milliseconds or microseconds."""
+    number = whole_number(text)
+    return min(number * (1_000_000 if number < _MOST_MILLISECONDS else 1_000), _LATEST)
+
+
+def number(text: str) -> Number:
+    """An exact number above zero."""
+    found = parse_number(text.encode(), 1) if len(text) <= MAX_NUMBER_CHARACTERS else None
+    if isinstance(found, Number):
+        return found
+    raise ValueError(text)
+
+
+def matching(pattern: str) -> Parameter:
+    """A text of this shape."""
+    matches = re.compile(pattern, re.ASCII).fullmatch
+
+    def read(text: str) -> str:
+        if matches(text) is None:
+            raise ValueError(text)
+        return text
+
+    return Parameter(read)
+
+
+def up_to(most: int, default: int) -> Parameter:
+    """How many are wanted. More than `most` counts as that many."""
+
+    def read(text: str) -> int:
+        count = whole_number(text)
+        if count == 0:
+            raise ValueError
+        return min(count, most)
+
+    return Parameter(read, default)
+
+
+def word_of(values: Mapping[str, _T]) -> Callable[[str], _T]:
+    """Reads one of these words, and returns its value."""
+
+    def read(text: str) -> _T:
+        if text not in values:
+            raise ValueError(text)
+        return values[text]
+
+    return read
+
+
+TEXT: Final = matching("(?s:.+)")
+TEXTS: Final = Parameter(_texts)
+REQUIRED: Final = TEXT._replace(is_required=True)
+FLAG: Final = Parameter(word_of({"true": True, "false": False}))
+NUMBER: Final = Parameter(whole_number)
+AMOUNT: Final = Parameter(number)
+TIME: Final = Parameter(_time)
+NOT_OFFERED: Final = Parameter(word_of({}))
+"""Binance has such a parameter, and raftbook cannot do what it says."""

@@ -1,0 +1,100 @@
+"""Requests over HTTP.
+
+Their parameters come from the query and from a form in the body. Many clients name another type than that of a form, or
+name one without a body, so the type is not read.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+from urllib.parse import unquote_plus
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
+
+from raftbook.desk.access import address_of
+from raftbook.desk.feeds.staleness import STALE_HEADER
+from raftbook.doors.binance.backend import Backend
+from raftbook.doors.binance.errors import REPEATED, UNSUPPORTED, BinanceError, fault_of
+from raftbook.doors.binance.requests import REQUESTS
+from raftbook.doors.v1.reading.body import read_body
+from raftbook.json_format import dumps
+from raftbook.server.formats.media_types import JSON
+from raftbook.vocabulary.types import Role
+
+_USED_WEIGHT: Final = "X-MBX-USED-WEIGHT-1M"
+_ORDER_COUNT: Final = "X-MBX-ORDER-COUNT-10S"
+_KEY: Final = b"x-mbx-apikey"
+_OF_BODIES: Final = (b"content-length", b"transfer-encoding")
+
+
+class HttpApi:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._requests = {(request.method, request.path): request for request in REQUESTS}
+        self.routes = {
+            place: Route(request.path, request.handle, methods=[request.method])
+            for place, request in self._requests.items()
+        }
+        """For metrics and logs, which know a request by its route."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        headers = {_USED_WEIGHT: str(self._backend.weights.add(address_of(scope)))}
+        if (stale_since := self._backend.service.stale_since) is not None:
+            headers[STALE_HEADER] = str(stale_since)
+        try:
+            response = Response(await self._answer(scope, receive, headers), media_type=JSON, headers=headers)
+        except ClientDisconnect:
+            return  # Nothing was done, and nobody reads an answer.
+        except Exception as error:  # noqa: BLE001 (told by `refusal`)
+            response = refusal(error, headers)
+        await response(scope, receive, send)
+
+    async def _answer(self, scope: Scope, receive: Receive, headers: dict[str, str]) -> bytes:
+        place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
+        request = self._requests.get(place)
+        if request is None:
+            raise BinanceError(UNSUPPORTED)
+        scope["route"] = self.routes[place]
+        body = b""
+        if any(name in _OF_BODIES for name, _ in scope["headers"]):
+            body = await read_body(Request(scope, receive), self._backend.service.config.limits.max_body_bytes)
+        query = scope["query_string"]
+        given = fields_of(body) | fields_of(query)
+        signer = None
+        if request.role is not None:
+            key = next((value.decode("latin-1") for name, value in scope["headers"] if name == _KEY), "")
+            signed = signed_part(query) + signed_part(body)
+            signer = self._backend.keys.signer(key, signed, given.get("signature", ""), given, request.role)
+        answer = await self._backend.answer(request, given, scope, signer)
+        if signer is not None and request.role is Role.TRADE:
+            headers[_ORDER_COUNT] = str(self._backend.order_counts.of(signer.account))
+        return answer
+
+
+def refusal(error: Exception, headers: dict[str, str] | None = None) -> Response:
+    """What a client is told of a failure."""
+    fault = fault_of(error)
+    headers = dict(headers or {})
+    if fault.retry_after_s is not None:
+        headers["Retry-After"] = str(max(1, math.ceil(fault.retry_after_s)))
+    return Response(dumps(fault.to_json()), status_code=fault.status, media_type=JSON, headers=headers)
+
+
+def signed_part(form: bytes) -> bytes:
+    """What a signature covers of a query or a body: all that was sent, as it was sent, but the signature."""
+    return b"&".join([pair for pair in form.split(b"&") if not pair.startswith(b"signature=")])
+
+
+def fields_of(form: bytes) -> dict[str, str]:
+    """The fields of a query, or of a form in a body."""
+    fields: dict[str, str] = {}
+    for pair in filter(None, form.decode(errors="replace").split("&")):
+        name, _, value = pair.partition("=")
+        if name in fields:
+            raise BinanceError(REPEATED)
+        fields[name] = unquote_plus(value)
+    return fields

@@ -1,0 +1,130 @@
+"""Who sends a signed request. It names the API key by its id, and its parameters are signed with the key's secret.
+
+A signature covers the parameters alone, so it is valid at every node. A copy of an order is recognized by its client
+order id: an order without one gets an id that is made from the signature.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from base64 import b64decode, urlsafe_b64encode
+from hashlib import sha256
+from typing import Final
+
+from raftbook.desk.access import AccessControl
+from raftbook.doors.binance.calls import TIME, Signer, number
+from raftbook.doors.binance.errors import BAD_KEY, EARLY, LATE, MALFORMED, REFUSED_KEY, WRONG_SIGNATURE, BinanceError
+from raftbook.node.service import NodeService
+from raftbook.security.hmac_secrets import is_signed, secret_of
+from raftbook.security.signing import verify_bytes
+from raftbook.vocabulary.records import KeyRecord
+from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN, KEY_ID_PATTERN, Role
+
+MOST_AHEAD_NS: Final = 1_000_000_000
+"""How far a timestamp may be ahead of the node's clock."""
+_WINDOW_NS: Final = 5_000_000_000
+_LONGEST_WINDOW_NS: Final = 60_000_000_000
+_MILLISECOND_DECIMALS: Final = 6
+"""A millisecond in ns."""
+
+_HMAC: Final = re.compile(r"[0-9A-Fa-f]{64}", re.ASCII)
+_ED25519: Final = re.compile(r"[A-Za-z0-9+/]{86}==", re.ASCII)
+
+
+class Keys:
+    """The API keys of the cluster. If it requires none, the name of an account is its key."""
+
+    def __init__(self, service: NodeService, access: AccessControl) -> None:
+        self._service = service
+        self._access = access
+
+    def signer(self, key: str, signed: bytes, signature: str, given: dict[str, str], role: Role) -> Signer:
+        """Checks a request: its key, its time, and that `signature` is that of `signed`. About 100 µs.
+
+        Takes `timestamp`, `recvWindow`, `signature` and `apiKey` out of the parameters `given`.
+        """
+        record = self._find(key, role)
+        if not signature:
+            raise BinanceError(MALFORMED, "signature")
+        if "timestamp" not in given:
+            raise BinanceError(MALFORMED, "timestamp")
+        not_after = self._take_times(given)
+        # If no keys are required, the signature can be anything, so the parameters must tell two orders apart.
+        proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
+        order_id = urlsafe_b64encode(sha256(proof).digest())[:22].decode()
+        return self._admitted(record, key, not_after, order_id)
+
+    def of_session(self, key: str, given: dict[str, str], role: Role) -> Signer:
+        """As `signer`, for a request without signature on a connection that has logged on with this key."""
+        record = self._find(key, role)
+        return self._admitted(record, key, self._take_times(given), secrets.token_urlsafe(16))
+
+    def _find(self, key: str, role: Role) -> KeyRecord | None:
+        """The record of the key. None if no keys are required."""
+        if not self._access.keys_required:
+            if IDENTIFIER_PATTERN.fullmatch(key) is None:
+                raise BinanceError(BAD_KEY)
+            return None
+        if KEY_ID_PATTERN.fullmatch(key) is None:
+            raise BinanceError(BAD_KEY)
+        record = self._service.state.exchange.api_keys.records.get(key)
+        if (
+            record is None
+            or record.revoked_at is not None
+            or record.role < role
+            or len(record.accounts) != 1
+            or record.accounts[0] == ALL_ACCOUNTS
+        ):
+            raise BinanceError(REFUSED_KEY)
+        return record
+
+    def _take_times(self, given: dict[str, str]) -> int | None:
+        """Until when the request is valid. None if it has no timestamp."""
+        for name in ("signature", "apiKey"):
+            given.pop(name, None)
+        window_ns = _read_window(given.pop("recvWindow", None))
+        text = given.pop("timestamp", None)
+        if text is None:
+            return None
+        try:
+            timestamp: int = TIME.read(text)
+        except ValueError:
+            raise BinanceError(MALFORMED, "timestamp") from None
+        now = self._service.log_time_now
+        if timestamp > now + MOST_AHEAD_NS:
+            raise BinanceError(EARLY)
+        if timestamp + window_ns < now:
+            raise BinanceError(LATE)
+        return timestamp + window_ns
+
+    def _checked(self, record: KeyRecord, signed: bytes, signature: str) -> bytes:
+        """The bytes of the signature, which is valid."""
+        master = self._access.hmac_master
+        if _HMAC.fullmatch(signature) is not None:
+            if master is not None and is_signed(secret_of(master, record), signature, signed):
+                return bytes.fromhex(signature)
+            raise BinanceError(WRONG_SIGNATURE)
+        text = signature.replace(" ", "+")  # Some clients do not percent-encode it.
+        raw = b64decode(text) if _ED25519.fullmatch(text) is not None else b""
+        if not verify_bytes(record.public_key, raw, signed):
+            raise BinanceError(WRONG_SIGNATURE)
+        return raw
+
+    def _admitted(self, record: KeyRecord | None, key: str, not_after: int | None, order_id: str) -> Signer:
+        """Counts the request for its key. Its address has been counted."""
+        account = key if record is None else record.accounts[0]
+        return Signer(self._access.caller(record, ""), account, not_after, order_id)
+
+
+def _read_window(text: str | None) -> int:
+    """`recvWindow` in ns. It is in milliseconds."""
+    if text is None:
+        return _WINDOW_NS
+    try:
+        window_ns = number(text).to_units(_MILLISECOND_DECIMALS)
+    except ValueError:
+        window_ns = None
+    if window_ns is None or window_ns > _LONGEST_WINDOW_NS:
+        raise BinanceError(MALFORMED, "recvWindow")
+    return window_ns

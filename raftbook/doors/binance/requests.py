@@ -1,0 +1,135 @@
+"""Every request of this API, declared once: for HTTP, and for /ws-api under its name there."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.doors.binance import account, market, orders
+from raftbook.doors.binance.calls import (
+    AMOUNT,
+    FLAG,
+    NOT_OFFERED,
+    NUMBER,
+    REQUIRED,
+    TEXT,
+    TEXTS,
+    TIME,
+    Parameter,
+    Request,
+    matching,
+    up_to,
+    word_of,
+)
+from raftbook.doors.binance.shapes import PREVENTIONS, SIDES
+from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, Role, TimeInForce
+
+_KLINES: Final = {
+    "symbol": REQUIRED,
+    "interval": REQUIRED,
+    "startTime": TIME,
+    "endTime": TIME,
+    "limit": up_to(1_000, 500),
+    "timeZone": NOT_OFFERED,
+}
+_TRADES: Final = {"symbol": REQUIRED, "limit": up_to(1_000, 500)}
+_PAGE: Final = {**_TRADES, "startTime": TIME, "endTime": TIME}
+_SYMBOLS: Final = {"symbol": TEXT, "symbols": TEXTS}
+
+_KNOWN_NAME: Final = matching(CLIENT_ORDER_ID_PATTERN.pattern)
+_CLIENT_ORDER_ID: Final = matching(r"[A-Za-z0-9._:/\-]{1,36}")
+_ORDER: Final = {
+    "symbol": REQUIRED,
+    "side": Parameter(word_of({word: side for side, word in SIDES.items()}), is_required=True),
+    "type": Parameter(word_of(orders.KINDS), is_required=True),
+    "timeInForce": Parameter(word_of({word: TimeInForce[word] for word in ("GTC", "IOC", "FOK")})),
+    "quantity": AMOUNT,
+    "quoteOrderQty": AMOUNT,
+    "price": AMOUNT,
+    "stopPrice": AMOUNT,
+    "icebergQty": AMOUNT,
+    "newClientOrderId": _CLIENT_ORDER_ID,
+    "newOrderRespType": matching("ACK|RESULT|FULL"),
+    "selfTradePreventionMode": Parameter(word_of({word: mode for mode, word in PREVENTIONS.items()})),
+    "strategyId": NUMBER,
+    "strategyType": NUMBER,
+    **dict.fromkeys(("trailingDelta", "pegPriceType", "pegOffsetType", "pegOffsetValue"), NOT_OFFERED),
+}
+_NAMED_ORDER: Final = {"symbol": REQUIRED, "orderId": NUMBER, "origClientOrderId": _KNOWN_NAME}
+
+REQUESTS: Final = (
+    Request("GET /api/v3/ping", "ping", market.ping),
+    Request("GET /api/v3/time", "time", market.time),
+    Request("GET /sapi/v1/system/status", "", market.system_status),
+    Request(
+        "GET /api/v3/exchangeInfo",
+        "exchangeInfo",
+        market.exchange_info,
+        **_SYMBOLS,
+        permissions=TEXTS,
+        symbolStatus=TEXT,
+        showPermissionSets=FLAG,
+    ),
+    Request("GET /api/v3/depth", "depth", market.depth, symbol=REQUIRED, limit=up_to(5_000, 100)),
+    Request("GET /api/v3/trades", "trades.recent", market.trades, **_TRADES),
+    Request("GET /api/v3/historicalTrades", "trades.historical", market.trades, **_TRADES, fromId=NUMBER),
+    Request("GET /api/v3/aggTrades", "trades.aggregate", market.aggregate_trades, **_PAGE, fromId=NUMBER),
+    Request("GET /api/v3/klines", "klines", market.klines, **_KLINES),
+    Request("GET /api/v3/uiKlines", "uiKlines", market.klines, **_KLINES),
+    Request("GET /api/v3/avgPrice", "avgPrice", market.average, symbol=REQUIRED),
+    Request("GET /api/v3/ticker/24hr", "ticker.24hr", market.day_tickers, **_SYMBOLS, type=matching("FULL|MINI")),
+    Request("GET /api/v3/ticker/price", "ticker.price", market.prices, **_SYMBOLS),
+    Request("GET /api/v3/ticker/bookTicker", "ticker.book", market.book_tickers, **_SYMBOLS),
+    Request("POST /api/v3/order", "order.place", orders.place, Role.TRADE, **_ORDER),
+    Request("POST /api/v3/order/test", "order.test", orders.test, Role.TRADE, **_ORDER, computeCommissionRates=FLAG),
+    Request(
+        "DELETE /api/v3/order",
+        "order.cancel",
+        orders.cancel,
+        Role.TRADE,
+        **_NAMED_ORDER,
+        newClientOrderId=_CLIENT_ORDER_ID,
+        cancelRestrictions=NOT_OFFERED,
+    ),
+    Request("DELETE /api/v3/openOrders", "openOrders.cancelAll", orders.cancel_all, Role.TRADE, symbol=REQUIRED),
+    Request(
+        "POST /api/v3/order/cancelReplace",
+        "order.cancelReplace",
+        orders.cancel_replace,
+        Role.TRADE,
+        **_ORDER,
+        cancelReplaceMode=matching("STOP_ON_FAILURE|ALLOW_FAILURE")._replace(is_required=True),
+        cancelOrderId=NUMBER,
+        cancelOrigClientOrderId=_KNOWN_NAME,
+        cancelNewClientOrderId=_CLIENT_ORDER_ID,
+        cancelRestrictions=NOT_OFFERED,
+        orderRateLimitExceededMode=matching("DO_NOTHING|CANCEL_ONLY"),
+    ),
+    Request(
+        "PUT /api/v3/order/amend/keepPriority",
+        "order.amend.keepPriority",
+        orders.amend,
+        Role.TRADE,
+        **_NAMED_ORDER,
+        newQty=AMOUNT._replace(is_required=True),
+        newClientOrderId=NOT_OFFERED,
+    ),
+    Request("GET /api/v3/order", "order.status", account.order, Role.READ, **_NAMED_ORDER),
+    Request("GET /api/v3/openOrders", "openOrders.status", account.open_orders, Role.READ, symbol=TEXT),
+    Request("GET /api/v3/allOrders", "allOrders", account.all_orders, Role.READ, **_PAGE, orderId=NUMBER),
+    Request("GET /api/v3/myTrades", "myTrades", account.trades, Role.READ, **_PAGE, orderId=NUMBER, fromId=NUMBER),
+    Request("GET /api/v3/account", "account.status", account.account, Role.READ, omitZeroBalances=FLAG),
+    Request("GET /api/v3/account/commission", "account.commission", account.commission, Role.READ, symbol=REQUIRED),
+    Request("GET /sapi/v1/asset/tradeFee", "", account.trade_fees, Role.READ, symbol=TEXT),
+    Request("GET /api/v3/rateLimit/order", "account.rateLimits.orders", account.order_counts, Role.READ),
+    Request("GET /api/v3/openOrderList", "openOrderLists.status", account.order_lists, Role.READ),
+    Request(
+        "GET /api/v3/allOrderList",
+        "allOrderLists",
+        account.order_lists,
+        Role.READ,
+        fromId=NUMBER,
+        startTime=TIME,
+        endTime=TIME,
+        limit=up_to(1_000, 500),
+    ),
+)

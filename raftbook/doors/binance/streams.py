@@ -1,0 +1,237 @@
+"""Connections to the market streams: /ws and /stream. What they can subscribe to is in market_streams."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Final, TypeVar
+from urllib.parse import parse_qs
+from weakref import WeakSet
+
+import msgspec
+from msgspec import Raw, ValidationError
+from starlette.types import Scope
+from starlette.websockets import WebSocket
+
+from raftbook.desk.access import address_of
+from raftbook.desk.entry import unexpected
+from raftbook.desk.feeds.outlet import FrameSocket
+from raftbook.doors.binance.backend import Backend
+from raftbook.doors.binance.errors import BinanceError, Fault, fault_of
+from raftbook.doors.binance.market_streams import NOTHING, Changes, Timed, refresh, stream_of
+from raftbook.doors.binance.shapes import MILLISECOND_NS
+from raftbook.doors.binance.websocket import Message, MessageId, MessageSession
+from raftbook.doors.v1.stream.session import StreamServer
+from raftbook.errors import NotReadyError
+from raftbook.json_format import Json
+from raftbook.server.formats.frames import Encoding
+
+_RAW: Final = "/ws/"
+_COMBINED: Final = "/stream/"
+PATHS: Final = (_RAW, _COMBINED)
+"""Events come bare at the first, and with the name of their stream at the second."""
+
+MOST_STREAMS: Final = 1_024
+"""Of one connection."""
+TICK_S: Final = 1.0
+JOIN_S: Final = 5.0
+TRY_AGAIN_LATER: Final = 1013
+_PROPERTY: Final = "combined"
+_AT_ONCE: Final = 32
+"""How many subscriptions are made in one turn of the loop."""
+
+_UNKNOWN_PROPERTY: Final = Fault(400, 0, "Unknown property")
+_NO_BOOLEAN: Final = Fault(400, 1, "Invalid value type: expected Boolean")
+_NO_METHOD: Final = Fault(400, 2, "Invalid request: missing field `method`")
+_NO_LIST: Final = Fault(400, 2, "Invalid request: `params` must be an array of strings")
+_NO_JSON: Final = Fault(400, 3, 'Invalid JSON: expected an object such as {"method": "LIST_SUBSCRIPTIONS", "id": 1}')
+_TOO_MANY: Final = Fault(400, 2, f"Invalid request: a connection can listen to {MOST_STREAMS} streams")
+_UNKNOWN_METHOD: Final = Fault(
+    400,
+    2,
+    "Invalid request: unknown variant, expected one of `SUBSCRIBE`, `UNSUBSCRIBE`, `LIST_SUBSCRIPTIONS`, "
+    "`SET_PROPERTY`, `GET_PROPERTY`",
+)
+
+_names_in: Final = msgspec.json.Decoder(list[str]).decode
+_values_in: Final = msgspec.json.Decoder(list[object]).decode
+
+_T = TypeVar("_T")
+
+
+class Streams(StreamServer):
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._timed: WeakSet[Timed] = WeakSet()
+        """Those that somebody reads: `Delivery` drops a stream with its last reader."""
+        self._ticking: asyncio.Task[None] | None = None
+
+    async def serve(self, websocket: WebSocket) -> None:
+        await self._converse(websocket, lambda socket: _Session(self, self._backend, socket, websocket.scope))
+
+    def refresh(self, stream: Timed) -> None:
+        """Refresh it each second for as long as somebody reads it."""
+        self._timed.add(stream)
+        if self._ticking is None:
+            self._ticking = asyncio.create_task(self._tick())
+
+    async def _tick(self) -> None:
+        while streams := [*self._timed]:
+            try:
+                await refresh(streams, self._backend)
+            except NotReadyError:
+                pass  # The history is catching up.
+            except Exception as error:  # noqa: BLE001 (the next second may do better)
+                unexpected(error)
+            self._backend.delivery.changed()
+            del streams
+            await asyncio.sleep(TICK_S)
+        self._ticking = None
+
+
+class _Session(MessageSession):
+    def __init__(self, streams: Streams, backend: Backend, socket: FrameSocket, scope: Scope) -> None:
+        super().__init__(socket, backend.service.config.limits)
+        self._streams = streams
+        self._backend = backend
+        self._scope = scope
+        self._is_combined = f"{scope['path']}/".startswith(_COMBINED)
+
+    async def run(self, websocket: WebSocket) -> None:
+        try:
+            # A node that has just started does not know the instruments yet.
+            await self._backend.service.wait_joined(timeout_s=JOIN_S)
+        except NotReadyError:
+            self._socket.end(TRY_AGAIN_LATER, "this node has just started; try again, or use another node")
+            return
+        if self._is_combined:
+            names = "/".join(parse_qs(self._scope["query_string"].decode("latin-1")).get("streams", ()))
+        else:
+            names = self._scope["path"].removeprefix(_RAW)
+        await self._subscribe(dict.fromkeys(names.split("/")[:MOST_STREAMS], NOTHING))
+        await super().run(websocket)
+
+    async def end(self) -> None:
+        await super().end()
+        for name in self._names:
+            self._unsubscribe(name)
+        self._backend.delivery.closed(self._connection)
+        self._backend.stale_notices.closed(self._connection)
+
+    # Requests.
+
+    async def _take(self, data: bytes, _: Encoding) -> None:
+        message = self._read(data)
+        if message is None:
+            return
+        try:
+            self._backend.access.count(self._scope)
+            await self._carry_out(message)
+        except Exception as error:  # noqa: BLE001 (told by `_refuse`)
+            self._refuse(message.id, error)
+
+    async def _carry_out(self, message: Message) -> None:
+        """The answer to a subscription comes before its first event."""
+        match message.method:
+            case "SUBSCRIBE":
+                names = _read(_names_in, message.params)
+                if len({*self._names, *names}) > MOST_STREAMS:
+                    raise BinanceError(_TOO_MANY)
+                self._answer(message.id, None)
+                await self._subscribe(dict.fromkeys(names, NOTHING))
+            case "UNSUBSCRIBE":
+                for name in _read(_names_in, message.params):
+                    self._unsubscribe(name)
+                self._answer(message.id, None)
+            case "LIST_SUBSCRIPTIONS":
+                self._answer(message.id, self._names)
+            case "GET_PROPERTY":
+                if _read(_values_in, message.params) != [_PROPERTY]:
+                    raise BinanceError(_UNKNOWN_PROPERTY)
+                self._answer(message.id, self._is_combined)
+            case "SET_PROPERTY":
+                values = _read(_values_in, message.params)
+                if values[:1] != [_PROPERTY]:
+                    raise BinanceError(_UNKNOWN_PROPERTY)
+                if len(values) != 2 or not isinstance(values[1], bool):
+                    raise BinanceError(_NO_BOOLEAN)
+                positions = {name: self._unsubscribe(name) for name in self._names}
+                self._is_combined = values[1]
+                self._answer(message.id, None)
+                await self._subscribe(positions)
+            case _:
+                raise BinanceError(_UNKNOWN_METHOD)
+
+    def _answer(self, message_id: MessageId, result: object) -> None:
+        self._connection.say({"result": result, "id": message_id})
+
+    def _refuse(self, message_id: MessageId, error: Exception) -> None:
+        """Binance documents `code` and `msg` beside the id. Its clients look for them in `error`."""
+        fault = fault_of(error).to_json()
+        self._connection.say({**fault, "error": fault, "id": message_id})
+
+    def _refuse_malformed(self, error: Exception) -> None:
+        self._refuse(None, BinanceError(_NO_METHOD if isinstance(error, ValidationError) else _NO_JSON))
+
+    def _farewell(self) -> Json:
+        event = {"e": "serverShutdown", "E": self._backend.service.log_time_now // MILLISECOND_NS}
+        return {"stream": "!serverShutdown", "data": event} if self._is_combined else event
+
+    # Subscriptions.
+
+    @property
+    def _names(self) -> list[str]:
+        return [name for (name,) in self._connection.subscriptions]
+
+    async def _subscribe(self, positions: Mapping[str, int]) -> None:
+        """To the streams with these names, from these positions on. Unknown names are ignored.
+
+        Each counts as a request.
+        """
+        self._backend.access.of_addresses.charge(address_of(self._scope), len(positions))
+        for number, (name, position) in enumerate(positions.items(), 1):
+            self._subscribe_to(name, position)
+            if number % _AT_ONCE == 0:
+                await asyncio.sleep(0)
+
+    def _subscribe_to(self, name: str, position: int) -> None:
+        service, subscriptions = self._backend.service, self._connection.subscriptions
+        stream = stream_of(service, name)
+        if stream is None or (name,) in subscriptions:
+            return
+        stream.is_combined = self._is_combined
+        if isinstance(stream, Changes):
+            service.feed.listen(stream.symbol)
+            if position == NOTHING:
+                position = service.feed.sequence(stream.symbol)
+        elif isinstance(stream, Timed):
+            self._streams.refresh(stream)
+        self._backend.stale_notices.subscribing(self._connection)
+        subscriptions[name,] = self._backend.delivery.subscribe(
+            self._connection,
+            stream,
+            Encoding.JSON,
+            position,
+            stream.interval_s,
+            # The reader may have been told more than the stream tells: events that changed nothing of it.
+            lambda _: None,
+        )
+
+    def _unsubscribe(self, name: str) -> int:
+        """Returns the position from which the reader can go on."""
+        subscription = self._connection.subscriptions.pop((name,), None)
+        if subscription is None:
+            return NOTHING
+        self._backend.delivery.unsubscribe(subscription)
+        stream = subscription.group.channel
+        if not isinstance(stream, Changes):
+            return NOTHING
+        self._backend.service.feed.ignore(stream.symbol)
+        return subscription.position
+
+
+def _read(decode: Callable[[Raw], list[_T]], params: Raw) -> list[_T]:
+    try:
+        return decode(params)
+    except msgspec.MsgspecError:
+        raise BinanceError(_NO_LIST) from None

@@ -1,0 +1,43 @@
+"""Connections on which clients send JSON messages: requests to /ws-api, and subscriptions to market streams."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from typing import Annotated, Final
+
+import msgspec
+from msgspec import Meta, Raw, Struct
+
+from raftbook.doors.v1.stream.session import Session
+
+MessageId = Annotated[str, Meta(max_length=64)] | int | None
+
+
+class Message(Struct, frozen=True):
+    """What a client sends. Its `id` goes back as it came."""
+
+    method: str
+    id: MessageId = None
+    params: Raw = Raw(b"null")
+
+
+_decode: Final = msgspec.json.Decoder(Message).decode
+
+
+class MessageSession(Session):
+    """One connection, on which every message is a request."""
+
+    @abstractmethod
+    def _refuse_malformed(self, error: Exception) -> None:
+        """Answer a malformed message. ValidationError means that it is JSON, but not a request."""
+
+    def _read(self, data: bytes) -> Message | None:
+        """None if it is malformed, which the client is told."""
+        try:
+            message = _decode(data)
+        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+            self._refuse_malformed(error)
+            self._count_malformed()
+            return None
+        self._malformed_in_a_row = 0
+        return message

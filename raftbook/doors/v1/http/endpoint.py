@@ -1,0 +1,173 @@
+"""Endpoints are declared above their handlers. The route, the parameters and OpenAPI follow from the declaration.
+
+A handler returns an Answer, which is sent as JSON or CBOR, or raises a problem. A client that accepts neither is
+refused before the handler runs. A handler that reads much of the state returns a Reading.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass, field, replace
+from typing import Any, Final, NamedTuple, TypeVar
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from raftbook.desk.caller import caller_of, key_id_in
+from raftbook.doors.v1.http import problem_codes
+from raftbook.doors.v1.http.problem_codes import Codes
+from raftbook.doors.v1.reading.body import has_no_fields
+from raftbook.doors.v1.reading.query import PATH_PARAMETERS, READ_PARAMETERS, Parameter, Query, by_name, malformed
+from raftbook.errors import ProblemError
+from raftbook.node.service import NodeService
+from raftbook.server.formats.media_types import CBOR, JSON, accepted_media_type
+from raftbook.server.formats.problems import LOG_INDEX_HEADER
+from raftbook.server.formats.slices import Slices
+from raftbook.vocabulary.types import Role
+
+MANY: Final = "commands"
+"""The `command` of an endpoint that takes an array of commands of any kind."""
+
+
+class Answer(NamedTuple):
+    """`document` has plain values, Raw JSON and Items. `log_index` is that of the state that was read."""
+
+    document: object
+    log_index: int | None
+    status: int = 200
+    headers: Mapping[str, str] = {}
+
+
+class Reading(NamedTuple):
+    """An answer that `read` makes from the state at one log index, when it is its turn. See slices.py.
+
+    `size` is the largest number of orders that it may look at.
+    """
+
+    size: int
+    read: Callable[[], Awaitable[Answer]]
+
+
+Handler = Callable[[Request, Query], Awaitable[Answer | Reading | Response]]
+_HandlerT = TypeVar("_HandlerT", bound=Callable[..., Awaitable[Answer | Reading | Response]])
+
+_DECLARED: Final = "__endpoints__"
+_LONGEST_EMPTY_BODY: Final = 64
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """Declares the method below it, which takes (request, query), as the handler of `method` on `path`.
+
+    A handler may have several declarations. `answers` has the possible types of the answer's document.
+    """
+
+    method: str
+    path: str
+    answers: tuple[object, ...]
+    tag: str
+    _: KW_ONLY
+    name: str = ""
+    description: str = ""
+    """Without these two, the name and the docstring of the method."""
+    statuses: tuple[int, ...] = (200,)
+    query: tuple[Parameter, ...] = ()
+    command: str | None = None
+    """The `op` of the command that it submits, or MANY."""
+    problems: tuple[Codes, ...] = ()
+    role: Role | None = Role.READ
+    """The lowest role that may use it if keys are required. None needs no key. The handler checks the accounts."""
+    is_for_joining: bool = False
+    """Whether a join token is enough. The handler checks what the token allows."""
+    media_types: tuple[str, ...] = (JSON, CBOR)
+    has_log_index: bool = False
+    headers: Mapping[str, str] = field(default_factory=dict)
+    """Headers that some answers have: name -> description."""
+
+    def __call__(self, handler: _HandlerT) -> _HandlerT:
+        declared = replace(self, name=handler.__name__, description=handler.__doc__ or "")
+        setattr(handler, _DECLARED, (declared, *declarations_of(handler)))
+        return handler
+
+
+class EndpointRoute(Route):
+    """The route of an endpoint, with its declaration."""
+
+    def __init__(self, declared: Endpoint, handler: Handler) -> None:
+        async def answer(request: Request) -> Response:
+            media_type = accepted_media_type(request, declared.media_types)
+            request.scope["route"] = self  # Only later versions of Starlette do this.
+            if declared.method == "GET":
+                await _check_no_body(request)
+            result = await handler(request, Query(request, known))
+            if isinstance(result, Response):
+                return result
+            if isinstance(result, Answer):
+                return await _response(request, declared, result, media_type)
+            slices: Slices = request.app.state.slices
+            client = key_id_in(request.scope) or (request.client.host if request.client else "")
+            async with slices.reading(client, result.size):
+                return await _response(request, declared, await result.read(), media_type)
+
+        super().__init__(declared.path, answer, methods=[declared.method])
+        self.path = self.path_format
+        known = by_name(*(PATH_PARAMETERS[name] for name in self.param_convertors), *declared.query)
+        self.declared = declared
+
+
+async def _check_no_body(request: Request) -> None:
+    """A filter in the body of a read would be ignored, so such a request is refused."""
+    if "content-length" in request.headers or "transfer-encoding" in request.headers:
+        with suppress(ProblemError):  # It is too long to be empty.
+            if await has_no_fields(request, _LONGEST_EMPTY_BODY):
+                return
+        malformed("body", "a GET request takes no body; put its parameters into the query of the URL")
+
+
+async def _response(request: Request, declared: Endpoint, answer: Answer, media_type: str) -> Response:
+    if declared.command is None:
+        caller_of(request.scope).check_current()  # The key may have been revoked while the request waited.
+    headers = {"Vary": "Accept", **answer.headers}
+    if answer.log_index is not None:
+        headers[LOG_INDEX_HEADER] = str(answer.log_index)
+    body = await request.app.state.slices.encoded(answer.document, media_type)
+    return Response(body, status_code=answer.status, media_type=media_type, headers=headers)
+
+
+class Handlers:
+    def __init__(self, service: NodeService) -> None:
+        self._service = service
+
+
+def read_endpoint(
+    path: str, *answers: object, query: tuple[Parameter, ...] = (), problems: Codes | None = None, **declared: Any
+) -> Endpoint:
+    """An endpoint that reads the state, after `settle_read`: the client says how recent the state must be."""
+    names = path + "".join(f"{{{parameter.name}}}" for parameter in query)
+    unknown = (("{symbol}", problem_codes.UNKNOWN_SYMBOL), ("{asset}", problem_codes.UNKNOWN_ASSET))
+    return Endpoint(
+        "GET",
+        path,
+        answers,
+        query=(*query, *READ_PARAMETERS),
+        problems=(problem_codes.READING, problems or {}, *(codes for name, codes in unknown if name in names)),
+        has_log_index=True,
+        **declared,
+    )
+
+
+def declarations_of(handler: object) -> tuple[Endpoint, ...]:
+    declared: tuple[Endpoint, ...] = getattr(handler, _DECLARED, ())
+    return declared
+
+
+def routes_of(*handlers: object) -> list[EndpointRoute]:
+    """The routes of all handlers in the classes of `handlers`, in the order of the source."""
+    return [
+        EndpointRoute(declared, getattr(one, name))
+        for one in handlers
+        for name, function in vars(type(one)).items()
+        for declared in declarations_of(function)
+    ]

@@ -1,0 +1,179 @@
+"""Endpoints about the past: trades, fills and transfers, page by page. order_reads.py has those about ended orders."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, Literal
+
+from msgspec import Raw
+from starlette.requests import Request
+
+from raftbook.desk.caller import Caller, caller_of
+from raftbook.doors.v1.http import answers
+from raftbook.doors.v1.http.endpoint import Answer, Handlers, read_endpoint
+from raftbook.doors.v1.reading.query import (
+    ACCOUNT,
+    SYMBOL,
+    Parameter,
+    Query,
+    choice_parameter,
+    integer_parameter,
+    settle_read,
+    time_parameter,
+)
+from raftbook.feed.accounts import without_others
+from raftbook.history.extent import Extent
+from raftbook.history.questions import CLOSES, TAKER, Checksum, Find, FindChecksum, FindExtent, Page
+from raftbook.history.questions import Answer as Found
+from raftbook.json_format import Json, decimal_text, trade_to_json
+from raftbook.json_format import answers as documents
+from raftbook.json_format.numbers import number_text
+from raftbook.json_format.report_text import event_text
+from raftbook.node.service import NodeService
+from raftbook.server.formats.slices import Items
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.types import MAX_INTEGER, Side
+
+CURSOR_HEADER: Final = "Raftbook-Next-Cursor"
+COMPLETE_HEADER: Final = "Raftbook-Complete-From"
+HEADERS: Final = {
+    CURSOR_HEADER: "If there is more: the `cursor` of the next page. It is valid on every node.",
+    COMPLETE_HEADER: "The node knows everything from this log index on. What came before may be missing.",
+}
+
+SORT: Final = choice_parameter("sort", "Which come first.", ("newest", "oldest"), "newest")
+CURSOR: Final = Parameter(
+    "cursor",
+    {"type": "string", "pattern": r"^[0-9]{1,18}-[0-9]{1,18}$", "examples": ["1042-3"]},
+    f"The {CURSOR_HEADER} of the page before.",
+)
+FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
+TO_TIME: Final = time_parameter("to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER)
+PAGE: Final = (
+    FROM_TIME,
+    TO_TIME,
+    SORT,
+    CURSOR,
+    integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100),
+)
+_ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the oldest first.", minimum=1)
+_CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
+_CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
+_TAG: Final = "History"
+
+
+async def answer_from_history(
+    service: NodeService,
+    query: Query,
+    what: Literal["trades", "fills", "orders", "transfers"],
+    write: Callable[[Found], object],
+    **conditions: Any,
+) -> Answer:
+    """What meets the conditions, `symbol` and `order_id`, on the page that the parameters PAGE name."""
+    order_id, cursor = query.values.get("order_id"), query["cursor"]
+    question = Find(
+        what,
+        query["limit"],
+        symbol=query.values.get("symbol"),
+        order_id=order_id,
+        from_time=query["from_time"],
+        to_time=query["to_time"],
+        cursor=cursor and tuple(map(int, cursor.split("-"))),  # Two numbers, as its pattern says.
+        newest_first=query["sort"] == "newest" and order_id is None,
+        **conditions,
+    )
+    log_index = await settle_read(service, query)
+    page = await service.history.ask(question, Page, timeout_s=query["wait_s"])
+    headers = {COMPLETE_HEADER: str(page.complete_from)}
+    if page.cursor is not None:
+        headers[CURSOR_HEADER] = "-".join(map(str, page.cursor))
+    return Answer(Items(page.answers, write), log_index, headers=headers)
+
+
+class HistoryHandlers(Handlers):
+    @read_endpoint(
+        "/v1/fills", list[documents.Fill], query=(ACCOUNT, SYMBOL, _ORDER_ID, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_fills(self, request: Request, query: Query) -> Answer:
+        """The fills of an account's orders.
+
+        Without `account`, the answer has the fills of all accounts that the caller's key is for. If two of these trade
+        with each other, the trade has two fills.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(self._service, query, "fills", self._fill, accounts=accounts)
+
+    def _fill(self, answer: Found) -> Json:
+        """One side of a trade, as the owner of the order sees it."""
+        trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
+        instrument = self._service.state.exchange.instruments[trade.symbol]
+        bought = (trade.taker_side is Side.BUY) == is_taker
+        json: Json = {
+            "trade_id": trade.trade_id,
+            "log_index": trade.log_index,
+            "timestamp": trade.timestamp,
+            "symbol": trade.symbol,
+            "account": trade.taker_account if is_taker else trade.maker_account,
+            "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
+            "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
+            "side": (Side.BUY if bought else Side.SELL).label,
+            "price": decimal_text(trade.price, instrument.price_decimals),
+            "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
+            "liquidity": "taker" if is_taker else "maker",
+        }
+        fee = trade.taker_fee if is_taker else trade.maker_fee
+        if fee is not None:
+            json["fee"] = number_text(fee)
+        if trade.auction:
+            json["auction"] = True
+        if answer.note & CLOSES:
+            json["closes_order"] = True
+        return json
+
+    @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
+    async def list_trades(self, request: Request, query: Query) -> Answer:
+        """The trades of one instrument, or of all."""
+        caller = caller_of(request.scope)
+        return await answer_from_history(
+            self._service, query, "trades", lambda answer: trade_document(answer.item, self._service, caller)
+        )
+
+    @read_endpoint("/v1/transfers", list[documents.TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
+    async def list_transfers(self, request: Request, query: Query) -> Answer:
+        """Money that came to accounts, left them, or moved between them.
+
+        Without `account`, the answer has the transfers of all accounts that the caller's key is for.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(
+            self._service, query, "transfers", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
+        )
+
+    @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
+    async def history(self, _: Request, query: Query) -> Answer:
+        """How complete the history of this node is.
+
+        `checksum_from=INDEX` adds a checksum, by which histories are compared. It is null if the node lacks that log
+        index. It ends before `checksum_to` at a gap, at the end of the history, or after a few million items.
+        """
+        log_index = await settle_read(self._service, query)
+        history, first, wait_s = self._service.history, query["checksum_from"], query["wait_s"]
+        extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)
+        document: Json = {
+            "complete_from": extent.complete_from,
+            "kept_from": extent.removed_up_to + 1 if extent.removed_up_to else 0,
+            "gaps": [{"first": gap.after + 1, "last": gap.up_to} for gap in extent.gaps],
+        }
+        if first is not None:
+            found = await history.ask(FindChecksum(first - 1, query["checksum_to"]), Checksum, timeout_s=wait_s)
+            checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
+            document["checksum"] = checksum if found.through >= first else None
+        return Answer(document, log_index)
+
+
+def trade_document(item: bytes, service: NodeService, caller: Caller) -> Raw | Json:
+    instruments = service.state.exchange.instruments
+    if caller.sees_all:
+        return Raw(event_text(item, instruments))
+    trade = decode_trade(item)
+    return without_others(trade_to_json(trade, instruments[trade.symbol]), caller.is_for)

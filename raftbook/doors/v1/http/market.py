@@ -1,0 +1,222 @@
+"""Endpoints about instruments, books, trades and candles."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from starlette.requests import Request
+
+from raftbook.desk.caller import caller_of
+from raftbook.doors.v1.http.answers import Tickers
+from raftbook.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
+from raftbook.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
+from raftbook.doors.v1.reading.query import (
+    SYMBOL,
+    Query,
+    choice_parameter,
+    integer_parameter,
+    settle_read,
+    time_parameter,
+)
+from raftbook.engine.state.event_writer import TRADES_KEPT
+from raftbook.engine.state.order_book import BookSide
+from raftbook.errors import NotReadyError
+from raftbook.feed import Feed
+from raftbook.feed.accounts import without_others
+from raftbook.history.items import trade_id_of
+from raftbook.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
+from raftbook.json_format import Json, book_to_json, decimal_text, instrument_to_json, trade_to_json
+from raftbook.json_format import answers as documents
+from raftbook.json_format.market import candle_to_json, candles_to_json, level3_order_to_json
+from raftbook.market_data.candles import CANDLE_INTERVALS
+from raftbook.server.formats.slices import SMALL_READING, Items
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MAX_INTEGER
+
+MAX_BOOK_DEPTH: Final = 5_000
+"""Price levels of each side, or orders. Without `depth`, this is the number of levels."""
+MAX_BOOK_ORDERS: Final = 25_000
+"""Orders of each side without `depth`. They are read in one turn, so all are from the same log index."""
+DAYS_TIMEOUT_S: Final = 1.0
+"""Tickers are answered without the figures of the day if the history takes longer."""
+
+_TAG: Final = "Market"
+_DEPTH: Final = integer_parameter(
+    "depth",
+    "How many price levels to return for each side, or orders at level 3.",
+    minimum=1,
+    maximum=MAX_BOOK_DEPTH,
+    default=MAX_BOOK_DEPTH,
+)
+_LEVEL: Final = integer_parameter(
+    "level", "`2` returns price levels, `3` returns each order.", minimum=2, maximum=3, default=2
+)
+_FROM_TRADE_ID: Final = integer_parameter(
+    "from_trade_id", "The id of the first trade to return. Default: return the latest trades."
+)
+_TRADES: Final = integer_parameter("limit", "How many trades to return at most.", minimum=1, maximum=1_000, default=100)
+_INTERVAL: Final = choice_parameter("interval", "The length of a candle.", CANDLE_INTERVALS, "1m")
+_CANDLES: Final = integer_parameter(
+    "limit",
+    "How many candles to return, counted back from the latest.",
+    minimum=1,
+    maximum=1_500,
+    default=500,
+)
+_BEFORE: Final = time_parameter(
+    "to_time", "Return the latest candles that begin before this time.", default=MAX_INTEGER
+)
+
+
+class MarketHandlers(Handlers):
+    @read_endpoint("/v1/book/{symbol}", documents.Book, documents.OrderByOrderBook, query=(_DEPTH, _LEVEL), tag=_TAG)
+    async def book(self, _: Request, query: Query) -> Reading:
+        """The order book. Level 2 has a pair (price, displayed quantity) for each price, level 3 has every order.
+
+        Without `depth`, it has the best 5,000 levels of each side, or at level 3 the first 25,000 orders of each side.
+        The stream's channel `l3` has all of them.
+
+        If the instrument is not trading, the book has its `status`. During an auction it also has the `indication`, and
+        the sides may cross.
+        """
+        symbol, level = query["symbol"], query["level"]
+        depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
+        await settle_read(self._service, query)
+        book = self._service.state.exchange.books[symbol]
+        if level == 2:
+            size = len(book.bids.levels) + len(book.asks.levels)
+        else:
+            # A book with more levels than these is large anyway.
+            levels = [level for side in (book.bids, book.asks) for level in side.best_levels(SMALL_READING)]
+            size = sum(level.order_count for level in levels)
+        return Reading(min(size, 2 * depth), lambda: self._book(symbol, level, depth))
+
+    async def _book(self, symbol: str, level: int, depth: int) -> Answer:
+        state = self._service.state
+        book = state.exchange.books[symbol]
+        instrument = book.instrument
+        bids, asks = state.exchange.depth(symbol, depth if level == 2 else 0)
+        document = book_to_json(symbol, state.index, bids, asks, instrument, book.status, book.indication)
+        if level == 3:
+            document["bids"] = _resting(book.bids, depth, instrument)
+            document["asks"] = _resting(book.asks, depth, instrument)
+        return Answer(document, state.index)
+
+    @read_endpoint(
+        "/v1/trades/{symbol}",
+        list[documents.Trade],
+        query=(_FROM_TRADE_ID, _TRADES),
+        tag=_TAG,
+        headers={COMPLETE_HEADER: HEADERS[COMPLETE_HEADER]},
+    )
+    async def trades(self, request: Request, query: Query) -> Answer:
+        """Trades by rising trade id: the latest ones, or those from `from_trade_id` on.
+
+        `/v1/trades` can also return the trades of a period, and those of all instruments.
+        """
+        symbol, first = query["symbol"], query["from_trade_id"]
+        caller = caller_of(request.scope)
+        log_index = await settle_read(self._service, query)
+        instrument = self._service.state.exchange.instruments[symbol]
+        kept = self._service.state.exchange.books[symbol].trades[-TRADES_KEPT:]
+        if first is not None and len(kept) == TRADES_KEPT and trade_id_of(kept[0]) > first:
+            question = Find("trades", query["limit"], symbol=symbol, from_trade_id=first)
+            page = await self._service.history.ask(question, Page, timeout_s=query["wait_s"])
+            older = Items(page.answers, lambda answer: trade_document(answer.item, self._service, caller))
+            return Answer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
+        trades = self._service.state.recent_trades(symbol, first, query["limit"])
+        return Answer(
+            Items(trades, lambda trade: without_others(trade_to_json(trade, instrument), caller.is_for)), log_index
+        )
+
+    @read_endpoint("/v1/instruments", list[documents.Instrument], tag=_TAG)
+    async def list_instruments(self, _: Request, query: Query) -> Answer:
+        """All instruments, in the order in which they were added."""
+        log_index = await settle_read(self._service, query)
+        listed = [(book.instrument, book.status) for book in self._service.state.exchange.books.values()]
+        return Answer(Items(listed, lambda pair: instrument_to_json(*pair)), log_index)
+
+    @read_endpoint(
+        "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG
+    )
+    async def list_candles(self, request: Request, query: Query) -> Answer:
+        """As `/v1/candles/{symbol}`."""
+        return await self.candles(request, query)
+
+    @read_endpoint("/v1/candles/{symbol}", documents.Candles, query=(_INTERVAL, _BEFORE, _CANDLES), tag=_TAG)
+    async def candles(self, _: Request, query: Query) -> Answer:
+        """The latest candles, oldest first. The last one may still change.
+
+        An interval without a trade has no candle. For earlier candles, pass the `start` of the first one as `to_time`.
+        """
+        symbol, interval = query["symbol"], query["interval"]
+        log_index = await settle_read(self._service, query)
+        instrument = self._service.state.exchange.instruments[symbol]
+        question = FindCandles(symbol, interval, query["limit"], query["to_time"])
+        found = await self._service.history.ask(question, Candles, timeout_s=query["wait_s"])
+        return Answer(
+            candles_to_json(symbol, interval, log_index, found.candles, instrument, found.known_from), log_index
+        )
+
+    @read_endpoint("/v1/tickers", Tickers, tag=_TAG)
+    async def tickers(self, _: Request, query: Query) -> Answer:
+        """A summary of all markets, in the order in which instruments were added.
+
+        The figures of the day, and of the last 24 hours, are missing while the history of the node is behind.
+        """
+        await settle_read(self._service, query)
+        days = await self._days()
+        exchange, feed, log_index = self._service.state.exchange, self._service.feed, self._service.state.index
+        document: Json = {
+            "log_index": log_index,
+            "timestamp": exchange.time,
+            "submissions_executed": sum(exchange.watermarks.values()),
+            "orders_accepted": exchange.registry.last_order_id,
+            "trades_executed": exchange.journal.last_trade_id,
+            "tickers": [_ticker(feed, symbol, days) for symbol in feed],
+        }
+        return Answer(document, log_index)
+
+    async def _days(self) -> Days:
+        exchange = self._service.state.exchange
+        try:
+            return await self._service.history.ask(
+                FindDays(tuple(exchange.books), exchange.time), Days, timeout_s=DAYS_TIMEOUT_S
+            )
+        except NotReadyError:
+            return Days({})
+
+
+def _resting(side: BookSide, count: int, instrument: Instrument) -> Items:
+    """The first `count` orders as the market may see them: without accounts and hidden quantities."""
+    orders = (
+        (order.order_id, level.price, order.leaves_quantity - order.hidden_quantity)
+        for level in side.best_levels()
+        for order in level
+    )
+    return Items(list(islice(orders, count)), lambda order: level3_order_to_json(order, instrument))
+
+
+def _ticker(feed: Feed, symbol: str, days: Days) -> Json:
+    """Reads the exchange's book, because the feed folds a market only for its subscribers."""
+    book = feed.exchange.books[symbol]
+    prices, quantities = book.instrument.price_decimals, book.instrument.quantity_decimals
+    json: Json = {"symbol": symbol, "status": book.status.label, "sequence": book.sequence}
+    for name, level in (("best_bid", book.bids.best), ("best_ask", book.asks.best)):
+        if level is not None:
+            json[name] = [decimal_text(level.price, prices), decimal_text(level.quantity, quantities)]
+    if book.last_price is not None:
+        json["last_price"] = decimal_text(book.last_price, prices)
+    json |= {
+        "bid_levels": len(book.bids.levels),
+        "ask_levels": len(book.asks.levels),
+        "resting_orders": feed.resting_order_count(symbol),
+    }
+    for name, candle in zip(("day", "last_24_hours"), days.days.get(symbol, ()), strict=False):
+        if candle is not None:
+            json[name] = {
+                **candle_to_json(candle, book.instrument),
+                "notional": decimal_text(candle.notional, prices + quantities),
+            }
+    return json

@@ -1,0 +1,220 @@
+"""Strict reading of what a client sends on the stream. Each frame is one request. An error says what to send."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import lru_cache, reduce
+from operator import or_
+from typing import Any, Final, NamedTuple, final
+
+import cbor2
+import msgspec
+from msgspec import UNSET
+from mypy_extensions import mypyc_attr
+
+from raftbook.doors.v1.reading.body import fields_from_cbor, random_client_order_id
+from raftbook.doors.v1.reading.query import (
+    ACCOUNT,
+    SUBMIT_PARAMETERS,
+    SYMBOL,
+    Parameter,
+    by_name,
+    choice_parameter,
+    integer_parameter,
+    malformed,
+    nearest,
+    read_values,
+    submission_wait_s,
+)
+from raftbook.errors import InvalidCommandError, ProblemError
+from raftbook.feed import AccountBalances, AccountOrders, Channel, market_channel
+from raftbook.feed.channels import MARKET_CHANNELS
+from raftbook.json_format import (
+    MAX_COMMAND_JSON_BYTES,
+    OPERATIONS,
+    Admit,
+    command_from_fields,
+    fields_from_json,
+    value_of_field,
+)
+from raftbook.json_format.decimals import Decimals
+from raftbook.json_format.form_reader import command_from_values
+from raftbook.json_format.forms import Form, form_of
+from raftbook.json_format.market import BALANCES, ORDERS
+from raftbook.server.formats.frames import Encoding
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.events import OrderEvent
+from raftbook.vocabulary.fields import alternatives
+
+MAX_REQUEST_ID_BYTES: Final = 256
+
+_CHANNEL: Final = (
+    choice_parameter("channel", "What to hear of.", (*MARKET_CHANNELS, ORDERS, BALANCES))._replace(required=True),
+    SYMBOL,
+    ACCOUNT,
+)
+_PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
+    "subscribe": by_name(
+        *_CHANNEL,
+        integer_parameter("from_sequence", "The last sequence that the client knows."),
+        integer_parameter("interval_ms", "The least time between two messages.", minimum=50, maximum=10_000),
+    ),
+    "unsubscribe": by_name(*_CHANNEL),
+    "ping": {},
+    "cancel_on_disconnect": by_name(ACCOUNT._replace(required=True)),
+    "authenticate": by_name(
+        integer_parameter("timestamp", "When the client signed, in nanoseconds since the epoch."),
+        *[Parameter(name, {"type": "string"}, "text") for name in ("key_id", "nonce", "signature", "token")],
+    ),
+}
+_SUBMIT: Final = by_name(*SUBMIT_PARAMETERS)
+_ALL_OPERATIONS: Final = (*_PARAMETERS, *OPERATIONS)
+
+NO_REQUEST_ID: Final = UNSET
+
+
+class Request(NamedTuple):
+    """The fields of a frame. `request_id` is sent back unchanged. It is NO_REQUEST_ID if the frame has none."""
+
+    op: str
+    fields: dict[str, object]
+    request_id: Any
+    encoding: Encoding
+
+
+@final
+@mypyc_attr(acyclic=True)
+class CommandRequest:
+    """A command, and how long to wait for its report.
+
+    `request_id` is sent back: in JSON its text, as bytes; in CBOR its value. It is null if the frame has none.
+    """
+
+    __slots__ = ("canceled", "command", "encoding", "request_id", "wait_s")
+
+    def __init__(self, command: Command, wait_s: float, request_id: object, encoding: Encoding) -> None:
+        self.command = command
+        self.wait_s = wait_s
+        self.request_id = request_id
+        self.encoding = encoding
+        self.canceled: tuple[OrderEvent, ...] = ()
+        """The orders that were canceled before a `cancel_all`, for its report."""
+
+
+_FRAME: Final[Any] = msgspec.defstruct(
+    "Frame",
+    [("request_id", msgspec.Raw, NO_REQUEST_ID), ("wait", str | None, None), ("wait_s", float | None, None)],
+    bases=(Form,),
+    kw_only=True,
+)
+_ORDER_FRAMES: Final[Any] = reduce(or_, [form_of(op, _FRAME) for op in ("new", "cancel", "replace")])
+_decode_order_frame: Final = msgspec.json.Decoder(_ORDER_FRAMES).decode
+_ID_AT: Final[int] = _FRAME.__struct_fields__.index("request_id")
+_JSON: Final = Encoding.JSON
+_random_id: Final = random_client_order_id
+_values_of: Final = msgspec.structs.astuple
+
+
+def read_plain_command(data: bytes) -> CommandRequest | None:
+    """An order, cancel or replace in JSON, decoded in one pass. It is checked by the same functions as all commands.
+
+    Returns None for all other frames, and for invalid ones. `read_request` finds their id, which the error needs.
+    """
+    if len(data) > MAX_COMMAND_JSON_BYTES:
+        return None
+    try:
+        form = _decode_order_frame(data)
+        given = _values_of(form)
+        command = command_from_values(type(form), given, _random_id)
+        wait, wait_s = given[_ID_AT + 1], given[_ID_AT + 2]
+        wait_s = _USUAL_WAIT_S if wait is None and wait_s is None else _known_wait_s(wait, wait_s)
+        request_id = _id_text(given[_ID_AT])
+    except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError):
+        return None
+    return CommandRequest(command, wait_s, request_id, _JSON) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
+
+
+def _id_text(request_id: Any) -> bytes:
+    """The bytes of an id that is Raw JSON."""
+    text: bytes = b"null" if request_id is NO_REQUEST_ID else b"" + request_id
+    return text
+
+
+def _kept_id(request_id: object) -> object:
+    """The id as it is kept until the answer. Raises a 400 problem if it is too long."""
+    if request_id is NO_REQUEST_ID:
+        return request_id
+    if isinstance(request_id, msgspec.Raw):
+        size_bytes = len(request_id)
+        request_id = request_id.copy()  # Else the whole frame would stay in memory.
+    else:
+        size_bytes = len(cbor2.dumps(request_id))
+    if size_bytes > MAX_REQUEST_ID_BYTES:
+        malformed("request_id", f"has {size_bytes} bytes; send at most {MAX_REQUEST_ID_BYTES}, such as a number")
+    return request_id
+
+
+def _wait_s(wait: object, wait_s: object) -> float:
+    return submission_wait_s(read_values({"wait": wait, "wait_s": wait_s}, _SUBMIT), is_given=wait_s is not None)
+
+
+_known_wait_s: Final = lru_cache(maxsize=64)(_wait_s)
+_USUAL_WAIT_S: Final = _wait_s(None, None)
+
+
+def read_request(data: bytes, encoding: Encoding) -> Request:
+    """The request that a frame holds. Raises InvalidCommandError, or a 400 problem."""
+    fields: dict[str, object] = {}
+    fields |= fields_from_json(data) if encoding is Encoding.JSON else fields_from_cbor(data)
+    request_id = _kept_id(fields.pop("request_id", NO_REQUEST_ID))
+    op = value_of_field(fields.pop("op", None))
+    return Request(op if isinstance(op, str) else "", fields, request_id, encoding)
+
+
+def read_fields(request: Request) -> dict[str, Any]:
+    """The fields of a request that is not a command. Raises a 400 problem, like the functions below."""
+    if request.op not in _PARAMETERS:
+        near = nearest(request.op, _ALL_OPERATIONS)
+        hint = f"did you mean {' or '.join(near)}?" if near else f"expected {alternatives(_ALL_OPERATIONS)}"
+        malformed("op", f"{'unknown operation' if request.op else 'missing'}; {hint}")
+    return read_values({name: value_of_field(value) for name, value in request.fields.items()}, _PARAMETERS[request.op])
+
+
+def channel_in(fields: Mapping[str, Any]) -> Channel:
+    name, symbol, account = fields["channel"], fields["symbol"], fields["account"]
+    if name in (ORDERS, BALANCES) and account is None:
+        malformed("account", f"missing; name the account whose {name} you want")
+    if name == BALANCES:
+        if symbol is not None:
+            malformed("symbol", "balances are of an account; leave it out")
+        return AccountBalances(account)
+    if name == ORDERS:
+        if fields.get("interval_ms") is not None:
+            malformed("interval_ms", "not available for the orders channel, which sends each change at once")
+        return AccountOrders(account, symbol)
+    if account is not None:
+        malformed("account", f"only the channels orders and balances take an account; leave it out for {name}")
+    if symbol is None:
+        malformed("symbol", f'missing; name the instrument, as in {{"channel":"{name}","symbol":"ACME"}}')
+    return market_channel(name, symbol)
+
+
+def read_command(request: Request, admit: Admit | None = None, decimals: Decimals | None = None) -> CommandRequest:
+    """The command of a request. Raises InvalidCommandError, or a 400 problem."""
+    fields, wait_s = command_fields(request)
+    command = command_from_fields(
+        request.op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
+    )
+    if request.encoding is _JSON:
+        return CommandRequest(command, wait_s, _id_text(request.request_id), _JSON)
+    return CommandRequest(command, wait_s, shown_request_id(request.request_id), request.encoding)
+
+
+def shown_request_id(request_id: object) -> object:
+    return None if request_id is NO_REQUEST_ID else request_id
+
+
+def command_fields(request: Request) -> tuple[dict[str, object], float]:
+    """The fields of the command, and how long to wait for its report."""
+    fields = dict(request.fields)
+    return fields, _wait_s(value_of_field(fields.pop("wait", None)), value_of_field(fields.pop("wait_s", None)))

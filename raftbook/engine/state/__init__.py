@@ -1,0 +1,1 @@
+"""What the exchange keeps: books, orders and accounts; and the command and the events of the moment."""

@@ -1,0 +1,148 @@
+"""Closed orders: what the exchange still knows of orders that have ended.
+
+A client whose answer got lost sends its order again, and must get the same answer instead of a second execution (rule
+12 of the matching semantics). Therefore closed orders are remembered. Clients can also ask for them.
+
+A closed order never changes. So it is kept as the bytes that events have of it (OrderState), in a quarter of the memory
+of an Order.
+
+**How long.** At feature level 1, an order is forgotten when its account has closed CLOSED_ORDERS_KEPT more. So memory
+grows with the number of accounts. From level 2 on, it is forgotten when all accounts together have closed KEPT_IN_ALL
+times as many. Even at 100,000 a second, that takes as long as a copy of an order is valid if its client does not say
+otherwise.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Final, cast, final
+
+from librt.strings import BytesWriter
+
+from raftbook.engine.state.order import terms_of
+from raftbook.vocabulary.codes import BUY
+from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, order_names
+from raftbook.vocabulary.snapshot_rows import OrderRow
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raftbook.engine.state.order import Account, Order, Terms
+    from raftbook.vocabulary.snapshot_rows import PlainValue
+
+KEPT_IN_ALL: Final = 50
+"""From feature level 2 on, the exchange remembers CLOSED_ORDERS_KEPT times as many closed orders."""
+
+_ENTERED: Final = OrderRow.__struct_fields__.index("entered")
+_AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
+
+
+@final
+class ClosedOrders:
+    """Closed orders by account and client order id. They are in the registry's `orders`, too.
+
+    An Account has its dictionary of `by_account` as `closed_orders`. `entered_terms` are the first terms of those that
+    a replace has changed, by order id.
+    """
+
+    __slots__ = (
+        "_orders",
+        "_out",
+        "_queue",
+        "_queues",
+        "by_account",
+        "entered_terms",
+        "is_shared",
+        "kept",
+    )
+
+    def __init__(self, orders: dict[int, Order | bytes], kept: int) -> None:
+        """`kept` is CLOSED_ORDERS_KEPT, or what a test has set."""
+        assert kept > 0, "an order must outlive the command that closes it"
+        self.kept = kept
+        self.by_account: dict[str, dict[bytes, bytes]] = {}
+        self.entered_terms: dict[int, Terms] = {}
+        self.is_shared = False
+        """Whether the accounts share one queue: from feature level 2 on."""
+        self._orders = orders
+        self._queues: dict[str, deque[bytes]] = {}
+        self._queue: deque[bytes] = deque()
+        self._out = BytesWriter()
+
+    @property
+    def queues(self) -> dict[str, deque[bytes]]:
+        """The orders of each account in the order in which they closed. Those of all under "" if they are shared."""
+        return {"": self._queue} if self.is_shared else self._queues
+
+    @property
+    def most(self) -> int:
+        """How many orders a queue may have."""
+        return KEPT_IN_ALL * self.kept if self.is_shared else self.kept
+
+    def share(self) -> None:
+        """Begin with feature level 2. The orders so far count as closed in the order of their ids. O(orders)."""
+        if not self.is_shared:
+            self.is_shared = True
+            self._queue.extend([order for order in self._orders.values() if isinstance(order, bytes)])
+            self._queues.clear()
+
+    def find(self, account: str, client_order_id: bytes) -> bytes | None:
+        """O(1)."""
+        of_account = self.by_account.get(account)
+        return None if of_account is None else of_account.get(client_order_id)
+
+    def add(self, order: Order) -> None:
+        """The order has ended. Forgets the first in its queue if there are too many. O(1)."""
+        order.write(self._out)
+        closed = order.closed = self._out.getvalue()
+        self._out.truncate(0)
+        if order.entered is not None:
+            self.entered_terms[order.order_id] = order.entered
+        order.listing.closed_net_quantity += order.filled_quantity if order.side == BUY else -order.filled_quantity
+        account = order.account
+        queue = self._put(order.order_id, account.name, account.closed_orders, order.client_order_id, closed)
+        if len(queue) > self.most:
+            self._forget(queue.popleft())
+            if len(queue) > self.most:  # There may have been more when the accounts began to share a queue.
+                self._forget(queue.popleft())
+
+    def restore(self, row: OrderRow, fields: Sequence[PlainValue], account: Account | None) -> None:
+        """Add an order from a snapshot, after all that closed before it. `row` is what `fields` say."""
+        if row.entered is not None:
+            self.entered_terms[row.order_id] = terms_of(row.entered)
+        closed = encode_plain([*fields[:_ENTERED], *fields[_AFTER_FEES:]])
+        of_account = self.by_account.get(row.account, {}) if account is None else account.closed_orders
+        self._put(row.order_id, row.account, of_account, row.client_order_id.encode(), closed)
+
+    def row(self, closed: bytes) -> list[PlainValue]:
+        """The order in a snapshot. Nothing of it is visible or hidden, so the fields are those that events have."""
+        fields: list[PlainValue] = decode_plain(closed)
+        entered = self.entered_terms.get(cast("int", fields[0]))
+        if len(fields) > _ENTERED:
+            fields[_ENTERED:_ENTERED] = [None, None]  # Newer fields stand after the fees, which it does not have.
+        fields.insert(_ENTERED, None if entered is None else entered.row())
+        return fields
+
+    def _put(
+        self, order_id: int, account: str, of_account: dict[bytes, bytes], client_order_id: bytes, closed: bytes
+    ) -> deque[bytes]:
+        """Returns the queue."""
+        self._orders[order_id] = closed
+        if not of_account:
+            self.by_account[account] = of_account
+        of_account[client_order_id] = closed
+        queue = self._queue if self.is_shared else self._queues.get(account)
+        if queue is None:
+            queue = self._queues[account] = deque()
+        queue.append(closed)
+        return queue
+
+    def _forget(self, closed: bytes) -> None:
+        order_id, client_order_id, account = order_names(closed)
+        del self._orders[order_id]
+        of_account = self.by_account[account]
+        del of_account[client_order_id]
+        if not of_account:
+            del self.by_account[account]
+        if self.entered_terms:
+            self.entered_terms.pop(order_id, None)

@@ -1,0 +1,389 @@
+"""The journal: writes down what happens, as events.
+
+Every event gets the log index, the log time and, if it belongs to an instrument, the next number of that instrument's
+sequence. Nothing else in the engine writes events. They are written as bytes (vocabulary/event_bytes.py): the digest
+chain covers these bytes, and whoever wants an object or JSON makes it from them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from librt.strings import BytesWriter, write_i64_le
+
+from raftbook.engine.state.order import Order
+from raftbook.vocabulary.codes import (
+    AUCTION,
+    FEES_CHANGED,
+    INSTRUMENT_ADDED,
+    MASS_CANCELED,
+    NONE,
+    ORDER_ACCEPTED,
+    ORDER_FILLED,
+    STATUS_CHANGED,
+    TICKED,
+    TRADE,
+)
+from raftbook.vocabulary.commands import Malformed
+from raftbook.vocabulary.event_bytes import (
+    FALSE,
+    NIL,
+    SHORT_ARRAY,
+    TRUE,
+    array_head,
+    encode_plain,
+    without_unset,
+    write_integer,
+    write_malformed,
+    write_refused_command,
+    write_text,
+)
+from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun, Touched
+from raftbook.vocabulary.types import Reason
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.listing import Fees
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.request import Request
+    from raftbook.vocabulary.commands import CancelAll
+    from raftbook.vocabulary.events import Indication
+
+TRADES_KEPT: Final = 1_000
+"""The latest trades of each symbol that a book keeps."""
+_TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
+_HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
+_REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
+_NO_REASON: Final = bytes((NIL, FALSE, NIL))
+"""The end of most events about an order."""
+
+
+def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
+    """A Number. A fee may be below zero."""
+    out.append(SHORT_ARRAY | 2)
+    if fee < 0:
+        out.write(encode_plain(fee))
+    else:
+        write_integer(out, fee)
+    write_integer(out, decimals)
+
+
+def _write_order(out: BytesWriter, order: Order | bytes) -> None:
+    if isinstance(order, Order):
+        order.write(out)
+    else:
+        out.write(order)
+
+
+def _taken(out: BytesWriter) -> bytes:
+    """What was written. `out` is empty afterwards."""
+    if len(out) == 0:
+        return b""
+    written = out.getvalue()
+    out.truncate(0)
+    return written
+
+
+@final
+class TradePlace:
+    """Where a trade of the entry at work stands among its events."""
+
+    __slots__ = ("book", "end", "first")
+
+    def __init__(self, book: OrderBook, first: i64, end: i64) -> None:
+        self.book = book
+        self.first = first
+        self.end = end
+
+
+@final
+class Journal:
+    """`log_index` and `time` (nanoseconds) are those of the entry at work. `last_trade_id` counts all trades.
+
+    `auctions` contains the books in auction by symbol: their indications are due at the end of the entry.
+    """
+
+    __slots__ = (
+        "_executed",
+        "_filled",
+        "_marks",
+        "_order_at",
+        "_order_told",
+        "_orders",
+        "_out",
+        "_place",
+        "_result",
+        "_touched",
+        "_trades",
+        "auctions",
+        "event_count",
+        "last_trade_id",
+        "log_index",
+        "time",
+    )
+
+    def __init__(self) -> None:
+        self.log_index: i64 = 0
+        self.time: i64 = 0
+        self.last_trade_id: i64 = 0
+        self.auctions: dict[str, OrderBook] = {}
+        self.event_count: i64 = 0
+        """The events of the entry at work so far."""
+        self._out = BytesWriter()
+        self._orders = BytesWriter()
+        self._filled = BytesWriter()
+        self._marks = BytesWriter()
+        self._result = EntryResult(0, 0)
+        self._executed: i64 = 0
+        """The executions in the runs of `_result`."""
+        self._place = b""
+        self._trades: list[TradePlace] = []
+        self._touched: list[OrderBook] = []
+        self._order_told: Order | bytes | None = None
+        """The order at `_order_at` among the events of the command at work, if it has not changed since."""
+        self._order_at: i64 = 0
+
+    # An entry, and the commands in it.
+
+    def begin(self, log_index: i64, timestamp: i64) -> None:
+        """The next entry. Log time never runs backwards."""
+        assert log_index > self.log_index, f"entry {log_index} after entry {self.log_index}"
+        self.log_index = log_index
+        self.time = max(self.time, timestamp)
+        out = self._out
+        write_integer(out, log_index)
+        write_integer(out, self.time)
+        self._place = _taken(out)
+        self._result = EntryResult(log_index, self.time)
+
+    def end_command(self, order: Order | bytes | None) -> None:
+        """All events since the last call are one execution. `order` is the order that its command names.
+
+        Here and below, a closed order is given by its bytes.
+        """
+        marks = self._marks
+        write_i64_le(marks, len(self._out))
+        write_i64_le(marks, self.event_count)
+        if order is None:
+            write_i64_le(marks, NONE)
+        elif order is self._order_told:
+            write_i64_le(marks, self._order_at)
+        else:
+            write_i64_le(marks, APART - len(self._orders))
+            _write_order(self._orders, order)
+        self._order_told = None
+
+    def end_run(self, origin: str, first_sequence: i64, count: i64) -> None:
+        """The last `count` executions are of this origin."""
+        self._result.runs.append(ExecutedRun(origin, first_sequence, count, self._executed))
+        self._executed += count
+
+    def end(self) -> EntryResult:
+        """End the entry."""
+        result = self._result
+        result.events = _taken(self._out)
+        result.event_count = self.event_count
+        result.marks = _taken(self._marks)
+        result.orders = _taken(self._orders)
+        result.filled = _taken(self._filled)
+        for book in self._touched:
+            result.touched.append(Touched(book.symbol, book.told_before + 1, book.sequence))
+        self._touched.clear()
+        if self._trades:
+            for trade in self._trades:
+                trades = trade.book.trades
+                trades.append(result.events[trade.first : trade.end])
+                if len(trades) >= 2 * TRADES_KEPT:
+                    del trades[:-TRADES_KEPT]
+            self._trades.clear()
+        self._executed = self.event_count = 0
+        return result
+
+    def _number(self, book: OrderBook) -> i64:
+        """The next number of the book's sequence."""
+        if book.touched_at != self.log_index:
+            book.touched_at = self.log_index
+            book.told_before = book.sequence
+            self._touched.append(book)
+        book.sequence += 1
+        return book.sequence
+
+    # Events about orders.
+
+    def order_event(
+        self, kind: int, book: OrderBook, order: Order, reason: Reason | None, prevented_by_order_id: i64
+    ) -> None:
+        """`order` is told as it stands now."""
+        out = self._out
+        self.event_count += 1
+        out.write(book.listing.heads[kind])
+        write_integer(out, self._number(book))
+        out.write(self._place)
+        # An iceberg shows less once it is in the book, and no event tells that.
+        self._order_told = order if order.display_quantity == NONE else None
+        self._order_at = len(out)
+        order.write(out)
+        if reason is None:
+            out.write(_NO_REASON)
+        else:
+            out.write(_REASONS[reason])
+            out.append(FALSE)
+            write_integer(out, prevented_by_order_id)
+
+    def _tell_unchanged(self, order: Order | bytes) -> None:
+        """The order that a command names, and leaves as it is."""
+        self._order_told = order
+        self._order_at = len(self._out)
+        _write_order(self._out, order)
+
+    def repeated(self, order: Order) -> None:
+        """The answer to a repeated submission. It changes nothing, so it takes no sequence number either."""
+        out = self._out
+        self.event_count += 1
+        out.write(order.listing.heads[ORDER_ACCEPTED])
+        out.append(NIL)
+        out.write(self._place)
+        self._tell_unchanged(order)
+        out.append(NIL)
+        out.append(TRUE)
+        out.append(NIL)
+
+    def traded(self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool) -> None:
+        out = self._out
+        first: i64 = len(out)
+        self.last_trade_id += 1
+        self.event_count += 1
+        self._order_told = None
+        settlement = book.listing.settlement
+        side: int = taker.side
+        out.write(_TRADE_HEAD if settlement is None else _HEAD_WITH_FEES)
+        out.write(book.listing.text)
+        write_integer(out, self._number(book))
+        out.write(self._place)
+        write_integer(out, self.last_trade_id)
+        write_integer(out, price)
+        write_integer(out, quantity)
+        out.write(maker.names)
+        out.write(taker.names)
+        out.append(side)
+        out.append(TRUE if in_auction else FALSE)
+        if settlement is not None:
+            _write_fee(out, settlement.maker_fee, settlement.quote_decimals)
+            _write_fee(out, settlement.taker_fee, settlement.quote_decimals)
+        self._trades.append(TradePlace(book, first, len(out)))
+
+    def filled(self, order: Order) -> None:
+        """An order ended with the last trade. This is no event, since the trades tell it."""
+        out = self._filled
+        self._result.filled_count += 1
+        out.append(SHORT_ARRAY | 6)
+        out.append(ORDER_FILLED)
+        out.write(order.listing.text)
+        write_integer(out, self.last_trade_id)
+        out.write(self._place)
+        order.write(out)
+
+    # Refusals.
+
+    def refused(
+        self,
+        kind: int,
+        request: Request,
+        reason: Reason,
+        detail: str | None,
+        book: OrderBook | None,
+        order: Order | bytes | None,
+    ) -> None:
+        """`book` is that of the symbol concerned, None if it is not known. `order` is the order concerned, as it is."""
+        sequence: i64 = NONE
+        if book is not None:
+            if book.indicated_sequence == book.sequence:
+                book.indicated_sequence += 1  # A refusal changes nothing, so what was told of an auction stays true.
+            sequence = self._number(book)
+        self._refusal(kind, request, reason, detail, book, sequence, order, FALSE)
+
+    def refused_again(
+        self, kind: int, request: Request, reason: Reason, detail: str | None, book: OrderBook | None
+    ) -> None:
+        """The answer to a copy of a refused command. As with `repeated`, no sequence number: nothing changed."""
+        self._refusal(kind, request, reason, detail, book, NONE, None, TRUE)
+
+    def _refusal(
+        self,
+        kind: int,
+        request: Request,
+        reason: Reason,
+        detail: str | None,
+        book: OrderBook | None,
+        sequence: i64,
+        order: Order | bytes | None,
+        duplicate: int,
+    ) -> None:
+        out = self._out
+        self.event_count += 1
+        out.append(SHORT_ARRAY | 10)
+        out.append(kind)
+        if book is None:
+            out.append(NIL)
+        else:
+            out.write(book.listing.text)
+        write_integer(out, sequence)
+        out.write(self._place)
+        if request.original is not None and isinstance(request.original, Malformed):
+            write_malformed(out, request.original)
+        else:
+            write_refused_command(out, request.raw, request.begin)
+        out.write(_REASONS[reason])
+        if detail is None:
+            out.append(NIL)
+        else:
+            write_text(out, detail)
+        if order is None:
+            out.append(NIL)
+        else:
+            self._tell_unchanged(order)
+        out.append(duplicate)
+
+    # Everything else.
+
+    def mass_canceled(self, command: CancelAll, canceled_count: int) -> None:
+        self.changed(MASS_CANCELED, *command[:3], canceled_count)
+
+    def instrument_added(self, book: OrderBook) -> None:
+        self._instrument_event(INSTRUMENT_ADDED, book, None)
+
+    def status_changed(self, book: OrderBook, phase: i64, reason: Reason | None = None) -> None:
+        """Change the status and tell it: the one place where it changes."""
+        book.change_status(phase)
+        if phase == AUCTION:
+            self.auctions[book.symbol] = book
+        else:
+            self.auctions.pop(book.symbol, None)
+        self._instrument_event(STATUS_CHANGED, book, reason)
+
+    def _instrument_event(self, kind: int, book: OrderBook, reason: Reason | None) -> None:
+        self._book_event(kind, book, without_unset(book.instrument, 0), book.status, reason)
+
+    def auction_event(self, kind: int, book: OrderBook, outcome: Indication) -> None:
+        """`indicative_changed`: what an uncross would do; `auction_uncrossed`: what it did."""
+        self._book_event(kind, book, *outcome)
+
+    def fees_changed(self, book: OrderBook, fees: Fees, account: str | None) -> None:
+        """`account` is None if these are the fees of the instrument."""
+        self._book_event(FEES_CHANGED, book, fees.maker, fees.taker, account)
+
+    def _book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
+        self._write((kind, book.symbol, self._number(book), self.log_index, self.time, *fields))
+
+    def ticked(self) -> None:
+        self.changed(TICKED)
+
+    def changed(self, kind: int, *what: object) -> None:
+        """An event without a symbol. `what` are its own fields, such as the key or the node as it is now."""
+        self._write((kind, self.log_index, self.time, *what))
+
+    def _write(self, fields: tuple[object, ...]) -> None:
+        """An event that is rare enough to be encoded by a library."""
+        self.event_count += 1
+        self._out.write(encode_plain(fields))

@@ -1,0 +1,195 @@
+"""An instrument as its orders need it: its units, its assets and its fees."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from librt.strings import BytesWriter
+
+from raftbook.engine.state.amounts import product_fits
+from raftbook.vocabulary.codes import NONE, SELL
+from raftbook.vocabulary.event_bytes import SHORT_ARRAY, write_text
+from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, POWERS_OF_TEN
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.vocabulary.records import AssetRecord, Instrument
+
+_ORDER_KINDS: Final = [kind for kind, event in enumerate(EVENT_CLASSES) if event is OrderEvent]
+
+
+@final
+class Balance:
+    """What an account has of an asset, in units of the asset. Its orders hold `held` of it."""
+
+    __slots__ = ("amount", "credit_limit", "held")
+
+    def __init__(self) -> None:
+        self.amount: i64 = 0
+        self.credit_limit: i64 = 0
+        self.held: i64 = 0
+
+    @property
+    def free(self) -> i64:
+        return self.amount + self.credit_limit - self.held
+
+
+@final
+class Fees:
+    """What an account pays in an instrument, in ten-thousandths of a percent. Orders that pay the same share one."""
+
+    __slots__ = ("highest", "maker", "taker")
+
+    def __init__(self, maker: i64, taker: i64) -> None:
+        self.maker = maker
+        self.taker = taker
+        self.highest = max(maker, taker)
+
+
+@final
+class Settlement:
+    """The assets and fees of an instrument.
+
+    `fees` are those of all accounts that have none in `own_fees`. `fee_balance` gets them. `maker_fee` and `taker_fee`
+    are the amounts that the last trade cost.
+    """
+
+    __slots__ = (
+        "_base_divisor",
+        "_base_factor",
+        "base_asset",
+        "base_decimals",
+        "fee_balance",
+        "fees",
+        "maker_fee",
+        "own_fees",
+        "quote_asset",
+        "quote_decimals",
+        "quote_divisor",
+        "quote_factor",
+        "taker_fee",
+    )
+
+    def __init__(
+        self,
+        instrument: Instrument,
+        base: AssetRecord,
+        quote: AssetRecord,
+        fee_balance: Balance,
+        own_fees: dict[str, Fees],
+    ) -> None:
+        self.base_asset = base.asset
+        self.quote_asset = quote.asset
+        self.base_decimals: i64 = base.decimals
+        self.quote_decimals: i64 = quote.decimals
+        self.fee_balance = fee_balance
+        self.fees = Fees(instrument.maker_fee or 0, instrument.taker_fee or 0)
+        self.own_fees = own_fees
+        self.maker_fee: i64 = 0
+        self.taker_fee: i64 = 0
+        # Quantities and notionals become amounts by a factor or by a divisor. The other one is 1.
+        quantity_decimals = instrument.quantity_decimals
+        notional_decimals = quantity_decimals + instrument.price_decimals
+        self._base_factor: i64 = _power_of_ten(base.decimals - quantity_decimals)
+        self._base_divisor: i64 = _power_of_ten(quantity_decimals - base.decimals)
+        self.quote_factor: i64 = _power_of_ten(quote.decimals - notional_decimals)
+        self.quote_divisor: i64 = _power_of_ten(notional_decimals - quote.decimals)
+
+    def fees_of(self, account: str) -> Fees:
+        """What a new order of this account pays."""
+        return self.own_fees.get(account, self.fees) if self.own_fees else self.fees
+
+    def asset_of(self, side: i64) -> str:
+        """What an order of this side holds."""
+        return self.base_asset if side == SELL else self.quote_asset
+
+    def needed(self, side: i64, price: i64, leaves: i64, fees: Fees) -> i64:
+        """What such an order holds while it waits, NONE if that is beyond 64 bits. O(1)."""
+        if side == SELL:
+            return self.base_amount(leaves)
+        cost = self.quote_amount(price * leaves)
+        if cost == NONE:
+            return NONE
+        fee = fee_on(cost, fees.highest)
+        if cost > MAX_INTEGER - fee:
+            return NONE
+        return cost + fee
+
+    def base_amount(self, quantity: i64) -> i64:
+        return _amount(quantity, self._base_factor, self._base_divisor)
+
+    def quote_amount(self, notional: i64) -> i64:
+        return _amount(notional, self.quote_factor, self.quote_divisor)
+
+
+@final
+class Listing:
+    """`is_limited` says whether the instrument has limits at all. `settlement` is None if it has no assets.
+
+    `closed_net_quantity` is what closed orders had bought minus what they had sold, also those that are forgotten. With
+    it, bought = sold can be checked for ever. Only its value modulo 2**63 counts.
+    """
+
+    __slots__ = (
+        "closed_net_quantity",
+        "heads",
+        "instrument",
+        "is_limited",
+        "lot_size",
+        "price_decimals",
+        "quantity_decimals",
+        "scratch",
+        "self_trade_prevention",
+        "settlement",
+        "symbol",
+        "text",
+        "tick_size",
+    )
+
+    def __init__(self, instrument: Instrument) -> None:
+        self.instrument = instrument
+        self.symbol = instrument.symbol
+        self.price_decimals: i64 = instrument.price_decimals
+        self.quantity_decimals: i64 = instrument.quantity_decimals
+        self.tick_size: i64 = instrument.tick_size
+        self.lot_size: i64 = instrument.lot_size
+        self.self_trade_prevention: i64 = int(instrument.self_trade_prevention)
+        self.settlement: Settlement | None = None
+        self.is_limited = any(limit is not None for limit in instrument.limits)
+        out = BytesWriter()
+        write_text(out, instrument.symbol)
+        self.closed_net_quantity: i64 = 0
+        self.text = out.getvalue()
+        """The symbol as events have it."""
+        self.heads = [bytes((SHORT_ARRAY | 9, kind)) + self.text for kind in range(max(_ORDER_KINDS) + 1)]
+        """How an OrderEvent of this instrument begins, by its kind."""
+        self.scratch = out
+        """Its orders write their texts here."""
+
+
+def _power_of_ten(exponent: int) -> int:
+    """At least 1. What does not fit 64 bits would be a divisor of notionals that do not fit them either."""
+    return min(POWERS_OF_TEN[max(0, exponent)], MAX_INTEGER)
+
+
+# Compiled, an i64 in a conditional expression becomes an object. So these functions have statements instead.
+
+
+def _amount(units: i64, factor: i64, divisor: i64) -> i64:
+    """NONE if it is beyond 64 bits."""
+    if divisor != 1:
+        return units // divisor
+    if factor == 1:
+        return units
+    if not product_fits(units, factor, 0):
+        return NONE
+    return units * factor
+
+
+def fee_on(cost: i64, fee: i64) -> i64:
+    """Rounded down. The product of the two may be beyond 64 bits."""
+    if fee <= 0:
+        return 0
+    return cost // MOST_FEE * fee + cost % MOST_FEE * fee // MOST_FEE

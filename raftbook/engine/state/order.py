@@ -1,0 +1,500 @@
+"""An order, its form in events and in snapshots, the queue in which it waits, and the account that owns it.
+
+Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final, final
+
+from librt.strings import BytesWriter, write_i32_be
+
+from raftbook.engine.state.amounts import product_fits
+from raftbook.engine.state.listing import Balance, Fees
+from raftbook.vocabulary.codes import NONE, OPEN, UNTRIGGERED, or_none
+from raftbook.vocabulary.event_bytes import (
+    FALSE,
+    NIL,
+    TRUE,
+    array_head,
+    decode_order,
+    write_integer,
+    write_text_bytes,
+)
+from raftbook.vocabulary.snapshot_rows import TermsRow
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.listing import Listing
+    from raftbook.vocabulary.events import OrderState
+    from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
+
+
+_HEAD: Final = array_head(19)
+_BEFORE_TWO_NILS: Final = [bytes((word, NIL, NIL)) for word in range(0x80)]
+_AFTER_NIL: Final = [bytes((NIL, word)) for word in range(0x80)]
+"""A word is a number of one byte."""
+
+
+@final
+class Terms:
+    """What an order asks for. `expire_time` is log time, ns.
+
+    If the order was entered with `spend` (in units of the quote asset), `quantity` follows from that.
+    """
+
+    __slots__ = ("display_quantity", "expire_time", "price", "quantity", "spend", "stop_price")
+
+    def __init__(self, price: i64, quantity: i64, stop_price: i64, display_quantity: i64, expire_time: i64) -> None:
+        self.price = price
+        self.quantity = quantity
+        self.stop_price = stop_price
+        self.display_quantity = display_quantity
+        self.expire_time = expire_time
+        self.spend: i64 = NONE
+
+    def row(self) -> list[PlainValue]:
+        """The terms in a snapshot."""
+        values: list[PlainValue] = [
+            or_none(self.price),
+            self.quantity,
+            or_none(self.stop_price),
+            or_none(self.display_quantity),
+            or_none(self.expire_time),
+        ]
+        return values if self.spend == NONE else [*values, self.spend]
+
+    def differs_in_quantity_alone(self, other: Terms) -> bool:
+        """Whether all but the quantity is the same."""
+        return (
+            self.price == other.price
+            and self.stop_price == other.stop_price
+            and self.display_quantity == other.display_quantity
+            and self.expire_time == other.expire_time
+        )
+
+
+class OrderRequest:
+    """What a new order says besides its account and its terms. request.py reads it from the log."""
+
+    __slots__ = (
+        "client_order_id",
+        "order_type",
+        "post_only",
+        "self_trade_prevention",
+        "side",
+        "symbol",
+        "time_in_force",
+    )
+
+    def __init__(self) -> None:
+        self.symbol = ""
+        self.client_order_id = b""
+        self.side: i64 = NONE
+        self.order_type: i64 = NONE
+        self.time_in_force: i64 = NONE
+        self.post_only = False
+        self.self_trade_prevention: i64 = NONE
+
+
+@final
+class Order:
+    """quantity = filled + leaves + canceled, always.
+
+    `client_order_id` is in UTF-8. `notional` is the sum of price times quantity over the order's trades.
+    `hidden_quantity` is the part of the leaves that an iceberg in the book does not show. `arrival` counts the stops of
+    a book in the order in which they came. `entered` holds the terms of the first submission once they have changed.
+    `text` has the fields up to `quantity`, as events have them; call `renew_text` when one of them has changed.
+    `closed` is what `write` writes, once the order has ended.
+
+    If money backs the order, it has the `fees` that its account had when it was accepted or last replaced. `held` is
+    what it holds while it waits (settlement.py).
+    """
+
+    __slots__ = (
+        "account",
+        "arrival",
+        "client_order_id",
+        "closed",
+        "display_quantity",
+        "entered",
+        "expire_time",
+        "fees",
+        "filled_quantity",
+        "held",
+        "hidden_quantity",
+        "leaves_quantity",
+        "level",
+        "listing",
+        "names_end",
+        "next",
+        "notional",
+        "order_id",
+        "order_type",
+        "post_only",
+        "previous",
+        "price",
+        "quantity",
+        "self_trade_prevention",
+        "side",
+        "status",
+        "stop_price",
+        "text",
+        "time_in_force",
+    )
+
+    def __init__(self, order_id: i64, account: Account, request: OrderRequest, listing: Listing, terms: Terms) -> None:
+        """The order that `request` enters."""
+        self.order_id = order_id
+        self.client_order_id = request.client_order_id
+        self.account = account
+        self.listing = listing
+        self.side = request.side
+        self.order_type = request.order_type
+        self.time_in_force = request.time_in_force
+        self.post_only = request.post_only
+        self.price = terms.price
+        self.quantity = terms.quantity
+        self.stop_price = terms.stop_price
+        self.display_quantity = terms.display_quantity
+        self.expire_time = terms.expire_time
+        prevention = request.self_trade_prevention
+        self.self_trade_prevention = listing.self_trade_prevention if prevention == NONE else prevention
+        self.text = b""
+        self.names_end: i64 = 0
+        self.entered: Terms | None = None
+        self.closed: bytes | None = None
+        self.fees = None if listing.settlement is None else listing.settlement.fees_of(account.name)
+        self.held: i64 = 0
+        self.filled_quantity: i64 = 0
+        self.leaves_quantity = terms.quantity
+        self.hidden_quantity: i64 = 0
+        self.notional: i64 = 0
+        self.status: i64 = OPEN if terms.stop_price == NONE else UNTRIGGERED
+        self.arrival: i64 = 0
+        # Its place in the book; None for all three while it has none.
+        self.level: PriceLevel | None = None
+        self.previous: Order | None = None
+        self.next: Order | None = None
+        # Compiled, attributes that are set after the first call of a method would be checked at each use.
+        self.renew_text()
+        if terms.spend != NONE:
+            self.entered = self.terms()
+            self.entered.spend = terms.spend
+
+    @property
+    def symbol(self) -> str:
+        return self.listing.symbol
+
+    @property
+    def is_live(self) -> bool:
+        """Whether it has not ended yet."""
+        return self.status in (OPEN, UNTRIGGERED)
+
+    def fill(self, price: i64, quantity: i64) -> None:
+        self.filled_quantity += quantity
+        self.leaves_quantity -= quantity
+        self.notional += price * quantity
+
+    def hold(self) -> None:
+        """Let a waiting order hold what it needs now. O(1)."""
+        settlement, fees = self.listing.settlement, self.fees
+        assert settlement is not None, "the order is not backed by money"
+        assert fees is not None, "an order that is backed by money has fees"
+        held = settlement.needed(self.side, self.price, self.leaves_quantity, fees)
+        self.account.balance(settlement.asset_of(self.side)).held += held - self.held
+        self.held = held
+
+    def release(self) -> None:
+        """The order waits no more. O(1)."""
+        settlement = self.listing.settlement
+        assert settlement is not None, "the order is not backed by money"
+        self.account.balance(settlement.asset_of(self.side)).held -= self.held
+        self.held = 0
+
+    def notional_fits(self) -> bool:
+        """Whether the notional fits 64 bits if all that is left trades at the order's own price."""
+        return product_fits(self.price, self.leaves_quantity, self.notional)
+
+    def matches(self, request: OrderRequest) -> bool:
+        """Whether `request` has the same values in all fields that a replace cannot change."""
+        listing, prevention = self.listing, request.self_trade_prevention
+        return (
+            request.symbol == listing.symbol
+            and request.side == self.side
+            and request.order_type == self.order_type
+            and request.time_in_force == self.time_in_force
+            and request.post_only == self.post_only
+            and (listing.self_trade_prevention if prevention == NONE else prevention) == self.self_trade_prevention
+        )
+
+    def terms(self) -> Terms:
+        return Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
+
+    def entered_terms(self) -> Terms:
+        """The terms of the first submission. A repeated submission is recognized by them."""
+        return self.terms() if self.entered is None else self.entered
+
+    def keep_entered_terms(self) -> None:
+        """Call this before any of the terms changes."""
+        if self.entered is None:
+            self.entered = self.terms()
+
+    def renew_text(self) -> None:
+        """Write `text` from the fields."""
+        out = self.listing.scratch
+        words: int = (
+            self.side << 24 | self.order_type << 16 | self.time_in_force << 8 | (TRUE if self.post_only else FALSE)
+        )
+        out.truncate(0)
+        out.write(_HEAD)
+        write_integer(out, self.order_id)
+        write_text_bytes(out, self.client_order_id)
+        out.write(self.account.text)
+        self.names_end = len(out)
+        out.write(self.listing.text)
+        write_i32_be(out, words)
+        write_integer(out, self.price)
+        write_integer(out, self.quantity)
+        self.text = out.getvalue()
+
+    @property
+    def names(self) -> bytes:
+        """Order id, client order id and account, as a trade has them."""
+        return self.text[len(_HEAD) : self.names_end]
+
+    def write(self, out: BytesWriter) -> None:
+        """The fields of an OrderState, in its order."""
+        if self.closed is not None:
+            out.write(self.closed)
+            return
+        out.write(self.text)
+        if self.filled_quantity == 0:
+            out.append(0)
+            write_integer(out, self.leaves_quantity)
+            out.append(0)
+        else:
+            write_integer(out, self.filled_quantity)
+            write_integer(out, self.leaves_quantity)
+            write_integer(out, self.notional)
+        if self.stop_price == self.display_quantity == self.expire_time == NONE:
+            out.write(_BEFORE_TWO_NILS[self.status])
+            write_integer(out, self.leaves_quantity)
+            out.write(_AFTER_NIL[self.self_trade_prevention])
+        else:
+            write_integer(out, self.status)
+            write_integer(out, self.stop_price)
+            write_integer(out, self.display_quantity)
+            write_integer(out, self.leaves_quantity - self.hidden_quantity)
+            write_integer(out, self.expire_time)
+            write_integer(out, self.self_trade_prevention)
+
+    def row(self) -> list[PlainValue]:
+        """The order in a snapshot."""
+        entered = self.entered
+        values: list[PlainValue] = [
+            self.order_id,
+            self.client_order_id.decode(),
+            self.account.name,
+            self.listing.symbol,
+            self.side,
+            self.order_type,
+            self.time_in_force,
+            self.post_only,
+            or_none(self.price),
+            self.quantity,
+            self.filled_quantity,
+            self.leaves_quantity,
+            self.notional,
+            self.status,
+            or_none(self.stop_price),
+            or_none(self.display_quantity),
+            self.hidden_quantity,
+            or_none(self.expire_time),
+            self.self_trade_prevention,
+            None if entered is None else entered.row(),
+        ]
+        fees = self.fees
+        return values if fees is None or not self.is_live else [*values, fees.maker, fees.taker]
+
+    def state(self) -> OrderState:
+        """The order as it stands, for whoever reads it."""
+        out = BytesWriter()
+        self.write(out)
+        return decode_order(out.getvalue())
+
+
+@final
+class PriceLevel:
+    """The queue of the orders at one price, longest waiting first.
+
+    `quantity` is what the orders show together, `hidden_quantity` what they do not. Both may be beyond 64 bits: of
+    stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
+    needs (settlement.py).
+    """
+
+    __slots__ = ("head", "hidden_quantity", "order_count", "price", "quantity", "rank", "tail")
+
+    def __init__(self, price: i64, rank: i64) -> None:
+        self.price = price
+        self.rank = rank
+        self.quantity: int = 0
+        self.hidden_quantity: int = 0
+        self.order_count: i64 = 0
+        self.head: Order | None = None
+        self.tail: Order | None = None
+
+    def append(self, order: Order) -> None:
+        """Join the back of the queue. O(1)."""
+        last = self.tail
+        if last is None:
+            self.head = order
+        else:
+            last.next = order
+        order.previous = last
+        order.level = self
+        self.tail = order
+        # As variables of type int, which has no bounds, also where this is compiled.
+        shown: int = order.leaves_quantity - order.hidden_quantity
+        hidden: int = order.hidden_quantity
+        self.quantity += shown
+        self.hidden_quantity += hidden
+        self.order_count += 1
+        if order.fees is not None:
+            order.hold()
+
+    def remove(self, order: Order) -> None:
+        """Leave the queue from any place in it. O(1)."""
+        before, after = order.previous, order.next
+        if before is None:
+            self.head = after
+        else:
+            before.next = after
+        if after is None:
+            self.tail = before
+        else:
+            after.previous = before
+        order.level = None
+        order.previous = None
+        order.next = None
+        shown: int = order.leaves_quantity - order.hidden_quantity
+        hidden: int = order.hidden_quantity
+        self.quantity -= shown
+        self.hidden_quantity -= hidden
+        self.order_count -= 1
+        if order.held != 0:
+            order.release()
+
+    def has_room_for(self, quantity: int) -> bool:
+        """Whether all quantities at this price still fit 64 bits if this one is added."""
+        # Compiled, a comparison with MAX_INTEGER takes longer.
+        return (self.quantity + self.hidden_quantity + quantity) >> 63 == 0
+
+    def trade(self, quantity: int) -> None:
+        """An order of the queue has traded so much of what it shows."""
+        self.quantity -= quantity
+
+    def reduce(self, order: Order, quantity: i64) -> None:
+        """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
+
+        The order keeps its place, and something to show. O(1).
+        """
+        assert order.level is self, "the order waits at another level"
+        assert 0 <= quantity < order.leaves_quantity, "an order in the queue must keep something"
+        hidden: int = min(order.hidden_quantity, quantity)
+        shown: int = quantity - hidden
+        order.leaves_quantity -= quantity
+        order.hidden_quantity -= hidden
+        self.quantity -= shown
+        self.hidden_quantity -= hidden
+        if order.fees is not None:
+            order.hold()
+
+    def refresh(self, order: Order) -> None:
+        """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""
+        self.remove(order)
+        order.hidden_quantity = max(0, order.leaves_quantity - order.display_quantity)
+        self.append(order)
+
+    def __iter__(self) -> Iterator[Order]:
+        """Every order, longest waiting first."""
+        order = self.head
+        while order is not None:
+            yield order
+            order = order.next
+
+
+@final
+class Account:
+    """One account's live orders by client order id, in order-id order, with the untriggered stops.
+
+    `open_counts` counts them for the symbols that limit them. `balances` has what the account owns and holds, by asset.
+    """
+
+    __slots__ = ("balances", "closed_orders", "name", "open_counts", "open_orders", "text")
+
+    def __init__(self, name: str, closed_orders: dict[bytes, bytes]) -> None:
+        self.name = name
+        self.closed_orders = closed_orders
+        """Those that are remembered, by client order id (closed_orders.py)."""
+        self.open_orders: dict[bytes, Order] = {}
+        self.open_counts: dict[str, int] = {}
+        self.balances: dict[str, Balance] = {}
+        out = BytesWriter()
+        write_text_bytes(out, name.encode())
+        self.text = out.getvalue()
+        """The name as events have it."""
+
+    def balance(self, asset: str) -> Balance:
+        """What it has of this asset. O(1)."""
+        balance = self.balances.get(asset)
+        if balance is None:
+            balance = self.balances[asset] = Balance()
+        return balance
+
+
+def order_of(row: OrderRow, request: OrderRequest, listing: Listing, account: Account) -> Order:
+    """An order from a snapshot: `request` enters it again. The invariants check its terms when all is restored."""
+    request.client_order_id = row.client_order_id.encode()
+    request.side = row.side
+    request.order_type = row.order_type
+    request.time_in_force = row.time_in_force
+    request.post_only = row.post_only
+    request.self_trade_prevention = row.self_trade_prevention
+    order = Order(row.order_id, account, request, listing, terms_of(row))
+    order.status = row.status
+    order.filled_quantity = row.filled_quantity
+    order.leaves_quantity = row.leaves_quantity
+    order.notional = row.notional
+    order.hidden_quantity = row.hidden_quantity
+    if row.entered is not None:
+        order.entered = terms_of(row.entered)
+    if isinstance(row.maker_fee, int) and isinstance(row.taker_fee, int):
+        order.fees = _fees_of(row.maker_fee, row.taker_fee, order.fees)
+    return order
+
+
+def _fees_of(maker_fee: int, taker_fee: int, current: Fees | None) -> Fees:
+    """`current` are those of the account now. Most orders have them."""
+    if current is not None and (current.maker, current.taker) == (maker_fee, taker_fee):
+        return current
+    return Fees(maker_fee, taker_fee)
+
+
+def terms_of(row: OrderRow | TermsRow) -> Terms:
+    terms = Terms(
+        _or_missing(row.price),
+        row.quantity,
+        _or_missing(row.stop_price),
+        _or_missing(row.display_quantity),
+        _or_missing(row.expire_time),
+    )
+    if isinstance(row, TermsRow) and isinstance(row.spend, int):
+        terms.spend = row.spend
+    return terms
+
+
+def _or_missing(value: int | None) -> int:
+    return NONE if value is None else value

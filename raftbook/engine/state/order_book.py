@@ -1,0 +1,233 @@
+"""The order book of one instrument: who waits at which price, and in which order.
+
+    OrderBook ── bids, asks: BookSide ── levels by rank: PriceLevel ── head ⇄ … ⇄ tail: Order
+              └─ buy_stops, sell_stops: Ladder ── the same, by stop price
+
+It keeps orders in price-time priority and its sums right. matching.py decides when orders trade, and validation.py who
+may place them.
+
+**Rank** makes the two sides one: it is the price on the ask side, and minus the price on the bid side. So on either
+side a lower rank is a better price, and an incoming order whose limit has rank r trades with the levels whose rank is
+at most r. Matching needs no code for buys and other code for sells.
+
+| operation                           | cost                                                   |
+|-------------------------------------|--------------------------------------------------------|
+| best level, its first order         | O(1)                                                   |
+| add to, remove from a present level | O(1): a level is a doubly linked list through its orders |
+| first order at a price, last to go  | O(log levels), amortized (ranks.py)                    |
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+from raftbook.engine.state.listing import Listing
+from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.state.ranks import Ranks
+from raftbook.vocabulary.codes import BUY, NONE, SELL, TRADING, UNTRIGGERED, or_none
+from raftbook.vocabulary.events import NO_INDICATION
+from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.order import Order
+    from raftbook.vocabulary.records import Instrument
+
+
+class Ladder:
+    """Price levels by rank = price * `sign`, and their `ranks` sorted. `best` is the first level, None without any.
+
+    A level is looked up several times as often as one comes or goes, so the levels stand in a plain dict.
+    """
+
+    __slots__ = ("_found", "best", "levels", "ranks", "sign")
+
+    def __init__(self, sign: i64) -> None:
+        self.sign = sign
+        self.levels: dict[int, PriceLevel] = {}
+        self.ranks = Ranks()
+        self.best: PriceLevel | None = None
+        self._found: PriceLevel | None = None
+        """What `level_at` found last. A new order is checked against its level, and then joins it."""
+
+    def level_at(self, price: i64) -> PriceLevel | None:
+        """O(1)."""
+        level = self._found
+        if level is None or level.price != price or level.head is None:
+            level = self._found = self.levels.get(price * self.sign)
+        return level
+
+    def add_at(self, price: i64, order: Order) -> None:
+        """Let the order wait at this price, after those that are there. O(1), O(log levels) at a new price."""
+        level = self.level_at(price)
+        if level is None:
+            level = PriceLevel(price, price * self.sign)
+            self.add_level(level)
+        level.append(order)
+
+    def add_level(self, level: PriceLevel) -> None:
+        """A level at a price where there is none yet. O(log levels)."""
+        self.levels[level.rank] = level
+        self.ranks.add(level.rank)
+        if self.best is None or level.rank < self.best.rank:
+            self.best = level
+
+    def remove(self, order: Order) -> None:
+        """Take the order out, and its level when nobody is left there. O(1), O(log levels) for the last one."""
+        level = order.level
+        assert level is not None, "the order waits nowhere"
+        level.remove(order)
+        if level.head is None and level.price != NONE:
+            del self.levels[level.rank]
+            self.ranks.remove(level.rank)
+            if level is self.best:
+                self.best = self.levels[self.ranks.lowest] if self.levels else None
+
+    def best_levels(self, limit: int | None = None) -> Iterator[PriceLevel]:
+        """The best `limit` levels, or all, best first."""
+        for position, rank in enumerate(self.ranks):
+            if position == limit:
+                return
+            yield self.levels[rank]
+
+    def orders(self, limit: int | None = None) -> Iterator[Order]:
+        """Every order of the best `limit` levels, or of all, in priority. O(orders returned)."""
+        for level in self.best_levels(limit):
+            yield from level
+
+
+@final
+class BookSide(Ladder):
+    """All bids, or all asks: the resting orders by price, and `unpriced`, those that gather without one."""
+
+    __slots__ = ("side", "unpriced")
+
+    def __init__(self, side: i64) -> None:
+        super().__init__(-1 if side == BUY else 1)
+        self.side = side
+        self.unpriced = PriceLevel(NONE, NONE)
+
+    def reaches(self, price: i64) -> bool:
+        """Whether an order of the other side with this limit would trade with this side now. O(1)."""
+        return self.best is not None and self.best.rank <= price * self.sign
+
+    def add(self, order: Order) -> None:
+        """Let the order wait at its price, an iceberg with a full tip. O(1), O(log levels) at a new price."""
+        if order.display_quantity != NONE:
+            order.hidden_quantity = max(0, order.leaves_quantity - order.display_quantity)
+        if order.price == NONE:
+            self.unpriced.append(order)
+        else:
+            self.add_at(order.price, order)
+
+    def depth(self, limit: int | None = None) -> list[tuple[int, int]]:
+        """(price, visible quantity) of the best `limit` levels, or of all, best first. O(levels returned)."""
+        return [(level.price, level.quantity) for level in self.best_levels(limit)]
+
+
+@final
+class OrderBook:
+    """One instrument's bids and asks, its stops, its trading status, and `sequence`, the number of its latest event.
+
+    `last_trade` is the price of the last trade. `until_uncross` contains the orders that gather in an auction with a
+    price and `ioc`, by order id. `indication` is the last one that was reported, and `indicated_sequence` the
+    `sequence` up to which it is true. `last_arrival` counts the stops that came to wait. `trades` holds the latest
+    trades as events have them.
+    """
+
+    __slots__ = (
+        "asks",
+        "bids",
+        "buy_stops",
+        "highest_trade",
+        "indicated_sequence",
+        "indication",
+        "last_arrival",
+        "last_trade",
+        "listing",
+        "lowest_trade",
+        "phase",
+        "sell_stops",
+        "sequence",
+        "symbol",
+        "told_before",
+        "touched_at",
+        "trades",
+        "until_uncross",
+    )
+
+    def __init__(self, instrument: Instrument) -> None:
+        self.listing = Listing(instrument)
+        self.symbol = instrument.symbol
+        self.phase: i64 = TRADING
+        """The number of the trading status."""
+        self.sequence: i64 = 0
+        # The last entry with an event of this book, and the sequence before it.
+        self.touched_at: i64 = NONE
+        self.told_before: i64 = 0
+        self.last_trade: i64 = NONE
+        # The price band for the order at work.
+        self.lowest_trade: i64 = 0
+        self.highest_trade: i64 = MAX_INTEGER
+        self.bids = BookSide(BUY)
+        self.asks = BookSide(SELL)
+        # A rising price reaches the lowest buy stop first, a falling one the highest sell stop.
+        self.buy_stops = Ladder(1)
+        self.sell_stops = Ladder(-1)
+        self.last_arrival: i64 = 0
+        self.until_uncross: dict[int, Order] = {}
+        self.indication = NO_INDICATION
+        self.indicated_sequence: i64 = 0
+        self.trades: list[bytes] = []
+
+    @property
+    def instrument(self) -> Instrument:
+        return self.listing.instrument
+
+    @property
+    def status(self) -> TradingStatus:
+        return TradingStatus(self.phase)
+
+    @property
+    def last_price(self) -> int | None:
+        """The last trade's, None before the first."""
+        return or_none(self.last_trade)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no order waits, in the book or among the stops."""
+        waiting = (self.bids.best, self.asks.best, self.buy_stops.best, self.sell_stops.best)
+        unpriced = (self.bids.unpriced.head, self.asks.unpriced.head)
+        return waiting == (None,) * 4 and unpriced == (None, None)
+
+    def side_of(self, side: i64) -> BookSide:
+        """Where an order of this side rests."""
+        return self.bids if side == BUY else self.asks
+
+    def opposite_of(self, side: i64) -> BookSide:
+        """What an order of this side trades with."""
+        return self.asks if side == BUY else self.bids
+
+    def stops_of(self, side: i64) -> Ladder:
+        """Where a stop of this side waits for its price."""
+        return self.buy_stops if side == BUY else self.sell_stops
+
+    def change_status(self, phase: i64) -> None:
+        """Set the status. An auction that begins has no indication yet."""
+        if self.phase != phase:
+            self.indication = NO_INDICATION
+            self.indicated_sequence = 0
+        self.phase = phase
+
+    def withdraw(self, order: Order) -> None:
+        """Remove a waiting order from the book or from the stops. An iceberg hides nothing then. O(log levels)."""
+        if order.status == UNTRIGGERED:
+            self.stops_of(order.side).remove(order)
+        else:
+            self.side_of(order.side).remove(order)
+            order.hidden_quantity = 0
+            if self.until_uncross:
+                self.until_uncross.pop(order.order_id, None)

@@ -1,0 +1,390 @@
+"""The current command about an order. Its fields are read where they stand in the log entry.
+
+    new order      8c 01 01  symbol account client_order_id side order_type time_in_force price quantity post_only
+                             not_after
+                   90 01 01  … stop_price display_quantity expire_time self_trade_prevention
+                   91 01 01  … spend; its quantity is [0, 0]
+    cancel order   86 01 02  account order_id client_order_id not_after
+    replace order  88 01 04  account order_id client_order_id price quantity not_after
+                   8b 01 04  … stop_price display_quantity expire_time
+
+A price or quantity is a mantissa with the number of its decimals. Whatever is missing is NONE, or "" for a text.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from raftbook.engine.state.order import OrderRequest, Terms
+from raftbook.vocabulary import decode_command
+from raftbook.vocabulary.cbor import (
+    FALSE,
+    HEAD_SIZES,
+    NULL,
+    SHORT_TEXT_SIZES,
+    TEXT,
+    TRUE,
+    UNSIGNED,
+    CborReader,
+    head_at,
+    size_of_string,
+)
+from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
+from raftbook.vocabulary.types import (
+    CLIENT_ORDER_IDS,
+    IDENTIFIERS,
+    MAX_DECIMALS,
+    MAX_INTEGER,
+    SYMBOL_PATTERN,
+)
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.order import Account, Order
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.registry import OrderRegistry
+    from raftbook.vocabulary.commands import Command
+
+OTHER: Final = 0
+"""The number of a command that is not about one order: it becomes an object (commands.py)."""
+
+_MOST_NAMES: Final = 10_000
+"""So many combinations of names are remembered."""
+_NUMBER: Final = 0x82
+_NO_QUANTITY: Final = b"\x82\x00\x00"
+_INTEGER_64: Final = 0x1B
+_NO_WORD: Final = "a number that stands for no word"
+
+
+@final
+class _Names:
+    """What a command names before anything else. `symbol` is "" if it names none. What is unknown is None."""
+
+    __slots__ = ("account", "book", "known_account", "symbol")
+
+    def __init__(self) -> None:
+        self.symbol = ""
+        self.book: OrderBook | None = None
+        self.account = ""
+        self.known_account: Account | None = None
+
+
+@final
+class Request(OrderRequest):
+    """The command stands in `raw` from `begin` to `end`.
+
+    A command with an `original` comes from a program that uses the engine as a library. It may have values that the log
+    refuses, such as a quantity of zero, which the engine then refuses with an event.
+    """
+
+    __slots__ = (
+        "_books",
+        "_names",
+        "_registry",
+        "account",
+        "at",
+        "begin",
+        "book",
+        "display_quantity",
+        "display_quantity_decimals",
+        "end",
+        "expire_time",
+        "feature_level",
+        "has_later_terms",
+        "known_account",
+        "known_order",
+        "not_after",
+        "number_decimals",
+        "order_id",
+        "original",
+        "price",
+        "price_decimals",
+        "quantity",
+        "quantity_decimals",
+        "raw",
+        "spend",
+        "spend_decimals",
+        "stop_price",
+        "stop_price_decimals",
+        "terms",
+    )
+
+    def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry) -> None:
+        super().__init__()
+        self._books = books
+        self._registry = registry
+        self._names: dict[bytes, _Names] = {}
+        self.feature_level: i64 = 1
+        """That of the exchange. It decides which client order ids are valid, and whether there is `spend`."""
+        self.raw = b""
+        self.at: i64 = 0
+        """After the number that was read last."""
+        self.begin: i64 = 0
+        self.end: i64 = 0
+        self.original: Command | None = None
+        """What the caller gave, if it came as an object. A Malformed stands for bytes that are not a command."""
+        self.book: OrderBook | None = None
+        """That of the symbol, None if there is none."""
+        self.account = ""
+        self.known_account: Account | None = None
+        self.known_order: Order | bytes | None = None
+        """The account's order that the command names: a live one, or the bytes of a closed one."""
+        self.order_id: i64 = NONE
+        self.price: i64 = NONE
+        self.price_decimals: i64 = 0
+        self.quantity: i64 = NONE
+        self.quantity_decimals: i64 = 0
+        self.has_later_terms = False
+        """Whether it has a stop price, a display quantity, an expire time or `spend`, or may have one."""
+        self.stop_price: i64 = NONE
+        self.stop_price_decimals: i64 = 0
+        self.display_quantity: i64 = NONE
+        self.display_quantity_decimals: i64 = 0
+        self.expire_time: i64 = NONE
+        self.spend: i64 = NONE
+        """Stands in place of `quantity`, which is NONE then."""
+        self.spend_decimals: i64 = 0
+        self.not_after: i64 = NONE
+        self.number_decimals: i64 = 0
+        """Of the number that was read last."""
+        self.terms = Terms(NONE, NONE, NONE, NONE, NONE)
+        """In the instrument's units. `validation.py` sets them."""
+
+    def forget_accounts(self) -> None:
+        """Call this when accounts are dropped."""
+        self._names.clear()
+
+    def read(self, raw: bytes, begin: i64, end: i64, original: Command | None) -> i64:
+        """Read the command at `begin`, and say which it is: NEW_ORDER, CANCEL_ORDER, REPLACE_ORDER or OTHER.
+
+        Raises ValueError or IndexError if it is one of the three, but not valid.
+        """
+        self.raw = raw
+        self.begin = begin
+        self.end = end
+        self.original = original
+        if self.has_later_terms:
+            self._forget_later_terms()
+        if end - begin < 4 or raw[begin + 1] != 1:
+            return OTHER
+        length: i64 = raw[begin]
+        number: i64 = raw[begin + 2]
+        if number == NEW_ORDER and (length in (0x8C, 0x90) or (length == 0x91 and self.feature_level > 2)):
+            at = self._read_new_order(raw, begin + 3, length)
+        elif number == CANCEL_ORDER and length == 0x86:
+            at = self._read_not_after(raw, self._read_order_name(raw, begin + 3))
+        elif number == REPLACE_ORDER and length in (0x88, 0x8B):
+            at = self._read_replace_order(raw, begin + 3, length)
+        else:
+            return OTHER
+        if at != end:
+            raise ValueError("the command is cut short, or bytes follow it")
+        return number
+
+    # These methods read from `at` on, and return where they ended.
+
+    def _read_new_order(self, raw: bytes, at: i64, length: i64) -> i64:
+        size: i64 = SHORT_TEXT_SIZES[raw[at]]
+        if size == 0:
+            size = size_of_string(raw, at, TEXT)
+        at = self._read_client_order_id(raw, self._read_names(raw, at, at + size))
+        self.side = side = raw[at]
+        self.order_type = order_type = raw[at + 1]
+        self.time_in_force = time_in_force = raw[at + 2]
+        if not (1 <= side <= 2 and 1 <= order_type <= 4 and 1 <= time_in_force <= 5):
+            raise ValueError(_NO_WORD)
+        self.price = self._number(raw, at + 3, 1)
+        self.price_decimals = self.number_decimals
+        if length == 0x91:
+            self._pass_over_quantity()
+        else:
+            self.quantity = self._number(raw, self.at, 1)
+            self.quantity_decimals = self.number_decimals
+            if self.quantity == NONE:
+                raise ValueError("a new order needs a quantity")
+        flag: i64 = raw[self.at]
+        self.post_only = flag == TRUE
+        if flag not in (FALSE, TRUE):
+            raise ValueError("neither true nor false")
+        at = self._read_not_after(raw, self.at + 1)
+        if length == 0x8C:
+            return at
+        at = self._read_later_terms(raw, at, 1)
+        if raw[at] != NULL:
+            self.self_trade_prevention = raw[at]
+            if not 1 <= self.self_trade_prevention <= 5:
+                raise ValueError(_NO_WORD)
+        if length == 0x90:
+            if self.self_trade_prevention == NONE and self._has_no_later_terms():
+                raise ValueError("the long form of an order without later fields")
+            return at + 1
+        self.spend = self._number(raw, at + 1, 1)
+        self.spend_decimals = self.number_decimals
+        if self.spend == NONE:
+            raise ValueError("the longest form of an order without `spend`")
+        return self.at
+
+    def _pass_over_quantity(self) -> None:
+        if self.raw[self.at : self.at + 3] != _NO_QUANTITY:
+            raise ValueError("an order with `spend` has the quantity [0, 0]")
+        self.at += 3
+        self.quantity = NONE
+
+    def _read_replace_order(self, raw: bytes, at: i64, length: i64) -> i64:
+        self.time_in_force = NONE
+        self.price = self._number(raw, self._read_order_name(raw, at), 1)
+        self.price_decimals = self.number_decimals
+        self.quantity = self._number(raw, self.at, 0)
+        self.quantity_decimals = self.number_decimals
+        at = self._read_not_after(raw, self.at)
+        if length > 0x88:
+            at = self._read_later_terms(raw, at, 0)
+            if self._has_no_later_terms():
+                raise ValueError("the long form of a replace without later fields")
+        return at
+
+    def _read_order_name(self, raw: bytes, at: i64) -> i64:
+        """The account, and exactly one of order id and client order id. Finds the order."""
+        at = self._read_names(raw, at, at)
+        if raw[at] == NULL:
+            self.order_id = NONE
+            return self._read_client_order_id(raw, at + 1)
+        self.order_id = CborReader(raw, at).integer()
+        self.client_order_id = b""
+        self.known_order = self._registry.find_by_id(self.account, self.order_id)
+        at += HEAD_SIZES[raw[at]]
+        if raw[at] != NULL or (self.order_id < 1 and self.original is None):
+            raise ValueError("an order id from 1 on, or a client order id, names the order")
+        return at + 1
+
+    def _read_later_terms(self, raw: bytes, at: i64, least_display_quantity: i64) -> i64:
+        self.has_later_terms = True
+        self.stop_price = self._number(raw, at, 1)
+        self.stop_price_decimals = self.number_decimals
+        self.display_quantity = self._number(raw, self.at, least_display_quantity)
+        self.display_quantity_decimals = self.number_decimals
+        at = self.at
+        if raw[at] != NULL:
+            self.expire_time = head_at(raw, at, UNSIGNED)
+        return at + HEAD_SIZES[raw[at]]
+
+    def _forget_later_terms(self) -> None:
+        self.has_later_terms = False
+        self.stop_price = self.display_quantity = self.expire_time = self.self_trade_prevention = self.spend = NONE
+
+    def _has_no_later_terms(self) -> bool:
+        return self.stop_price == NONE and self.display_quantity == NONE and self.expire_time == NONE
+
+    def _read_names(self, raw: bytes, at: i64, account_at: i64) -> i64:
+        """The symbol, if there is one before the account, and the account."""
+        end: i64 = account_at + SHORT_TEXT_SIZES[raw[account_at]]
+        if end == account_at:
+            end += size_of_string(raw, account_at, TEXT)
+        names = self._names.get(raw[at:end])
+        if names is None:
+            names = self._new_names(raw[at:end])
+        self.book = names.book
+        self.symbol = names.symbol
+        self.known_account = names.known_account
+        self.account = names.account
+        return end
+
+    def _new_names(self, raw: bytes) -> _Names:
+        reader = CborReader(raw, 0)
+        names = _Names()
+        account = reader.text_bytes()
+        if reader.at < len(raw):
+            names.symbol, account = account.decode(), reader.text_bytes()
+            names.book = self._books.get(names.symbol)
+            if names.book is None and self.original is None and SYMBOL_PATTERN.fullmatch(names.symbol) is None:
+                raise ValueError("not a valid symbol")
+        names.account = account.decode()
+        names.known_account = self._registry.accounts.get(names.account)
+        if names.known_account is None:
+            if self.original is None and not IDENTIFIERS.allows(account):
+                raise ValueError("not a valid account")
+        elif names.book is not None or not names.symbol:
+            if len(self._names) >= _MOST_NAMES:
+                self._names.clear()
+            self._names[raw] = names
+        return names
+
+    def _read_client_order_id(self, raw: bytes, at: i64) -> i64:
+        """Finds the order too."""
+        first: i64 = raw[at]
+        end: i64 = at + SHORT_TEXT_SIZES[first]
+        if end == at:
+            end += size_of_string(raw, at, TEXT)
+        self.client_order_id = text = raw[at + HEAD_SIZES[first] : end]
+        account = self.known_account
+        known: Order | bytes | None
+        if account is None:
+            known = self._registry.closed.find(self.account, text)
+        else:
+            known = account.open_orders.get(text)
+            if known is None:
+                known = account.closed_orders.get(text)
+        self.known_order = known
+        if known is None and self.original is None:
+            check = IDENTIFIERS if self.feature_level == 1 else CLIENT_ORDER_IDS
+            if not check.allows(text):
+                raise ValueError("not a valid client order id")
+        return end
+
+    def _read_not_after(self, raw: bytes, at: i64) -> i64:
+        if raw[at] == NULL:
+            self.not_after = NONE
+            return at + 1
+        self.not_after = head_at(raw, at, UNSIGNED)
+        return at + HEAD_SIZES[raw[at]]
+
+    def _number(self, raw: bytes, at: i64, least: i64) -> i64:
+        """The mantissa of the number at `at`. Sets `number_decimals`, and `self.at` to its end."""
+        if raw[at] != _NUMBER:
+            if raw[at] != NULL:
+                raise ValueError("not a number")
+            self.at = at + 1
+            return NONE
+        at += 1
+        if self.original is not None:
+            return self._any_number(CborReader(raw, at))
+        mantissa = head_at(raw, at, UNSIGNED)
+        at += HEAD_SIZES[raw[at]]
+        self.number_decimals = raw[at]
+        self.at = at + 1
+        if mantissa < least or self.number_decimals > MAX_DECIMALS:
+            raise ValueError("a number that is out of range")
+        return mantissa
+
+    def _any_number(self, reader: CborReader) -> i64:
+        """As `_number`, for one that may be out of range."""
+        is_huge = reader.raw[reader.at] == _INTEGER_64 and reader.raw[reader.at + 1] > 0x7F
+        if is_huge:
+            reader.at += 9
+            mantissa: i64 = MAX_INTEGER
+        else:
+            mantissa = reader.integer()
+        self.number_decimals = reader.head(UNSIGNED)
+        self.at = reader.at
+        if is_huge:
+            self.number_decimals = BEYOND_64_BITS
+        return BELOW_ZERO if mantissa < 0 else mantissa
+
+    # The whole command.
+
+    def is_late(self, time: i64) -> bool:
+        """Whether the time has passed until which it may be executed."""
+        return self.not_after != NONE and time > self.not_after
+
+    def command(self) -> Command:
+        """The command as an object. O(size)."""
+        if self.original is not None:
+            return self.original
+        return decode_command(self.raw[self.begin : self.end], self.feature_level)
+
+
+BELOW_ZERO: Final = -2
+"""The mantissa of every number below zero."""
+BEYOND_64_BITS: Final = -1
+"""The decimals of every number whose mantissa does not fit."""

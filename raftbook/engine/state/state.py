@@ -1,0 +1,277 @@
+"""The replicated state, as everything in the engine shares it."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections import OrderedDict, deque
+from itertools import chain
+from operator import attrgetter
+from typing import TYPE_CHECKING, final
+
+from mypy_extensions import mypyc_attr
+
+from raftbook.engine.state.event_writer import Journal
+from raftbook.engine.state.listing import Balance, Settlement
+from raftbook.engine.state.order import Account, OrderRequest, order_of
+from raftbook.engine.state.order_book import OrderBook
+from raftbook.engine.state.refused_orders import RefusedOrders
+from raftbook.engine.state.registry import OrderRegistry
+from raftbook.engine.state.request import Request
+from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
+from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
+from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
+from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    TRANSFER_LIMIT_LEVEL,
+    TRANSFERS_KEPT_NS,
+    Number,
+    Role,
+)
+
+if TYPE_CHECKING:
+    from raftbook.engine.state.order import Order
+    from raftbook.vocabulary.records import Instrument, NodeRecord
+    from raftbook.vocabulary.types import Reason
+
+
+@final
+class ApiKeys:
+    """`records` by key id, as they were created. `most_keys` bounds them; only tests set it.
+
+    `changes` counts the changes since this object was made, so that others notice them. It is not part of the state.
+    """
+
+    __slots__ = ("changes", "key_ids", "most_keys", "records")
+
+    def __init__(self, most_keys: int) -> None:
+        assert most_keys > 0, "a key can be created"
+        self.most_keys = most_keys
+        self.changes = 0
+        self.records: dict[str, KeyRecord] = {}
+        self.key_ids: dict[str, str] = {}
+        """Public key -> key id."""
+
+    def add(self, record: KeyRecord) -> None:
+        """Add a record. It replaces an earlier one of the same key."""
+        self.records[record.key_id] = record
+        self.key_ids[record.public_key] = record.key_id
+        self.changes += 1
+
+    def remove(self, record: KeyRecord) -> None:
+        del self.records[record.key_id]
+        del self.key_ids[record.public_key]
+        self.changes += 1
+
+    def first_revoked(self) -> KeyRecord | None:
+        """Of the revoked keys the one that was revoked first, then the one created first. O(keys)."""
+        revoked = [record for record in self.records.values() if record.revoked_at is not None]
+        return min(revoked, key=attrgetter("revoked_at"), default=None)
+
+    def is_last_admin(self, record: KeyRecord) -> bool:
+        """Whether nobody could create keys any more if this one were revoked. O(keys)."""
+        return record.role is Role.ADMIN and not any(
+            other.role is Role.ADMIN and other.revoked_at is None and other is not record
+            for other in self.records.values()
+        )
+
+
+@final
+class Funds:
+    """`assets`, `came_in` and `credit` are by asset. `credit` is the sum of all its credit limits.
+
+    `transfers` holds, for each account and by reference, what was answered, the oldest first. From feature level 4 on,
+    `queue` has those of all accounts, in the order in which they are forgotten. Before, it is None.
+    `transfer_counts` says for each asset how many of them were accepted.
+    """
+
+    __slots__ = ("assets", "came_in", "credit", "queue", "transfer_counts", "transfers")
+
+    def __init__(self) -> None:
+        self.assets: dict[str, AssetRecord] = {}
+        self.came_in: dict[str, int] = {}
+        self.credit: dict[str, int] = {}
+        self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
+        self.queue: deque[AnsweredTransfer] | None = None
+        self.transfer_counts: dict[str, int] = {}
+
+    def add_asset(self, record: AssetRecord) -> None:
+        self.assets[record.asset] = record
+        self.came_in[record.asset] = self.credit[record.asset] = 0
+
+    def has_room_for(self, asset: str, amount: int) -> bool:
+        """Whether all balances and credit limits of the asset still fit 64 bits if so much is added."""
+        return self.came_in[asset] + self.credit[asset] + amount <= MAX_INTEGER
+
+    def balance(self, account: Account, asset: str) -> Balance:
+        """What the account has of this asset. O(1)."""
+        # With the same object as its name everywhere, a balance is found faster.
+        return account.balance(self.assets[asset].asset)
+
+    def remember(self, answered: AnsweredTransfer) -> None:
+        self.transfers.setdefault(answered.account, OrderedDict())[answered.reference] = answered
+        if self.queue is not None:
+            self.queue.append(answered)
+        if answered.reason is None:
+            self.transfer_counts[answered.asset] = self.transfer_counts.get(answered.asset, 0) + 1
+
+    def forget(self, answered: AnsweredTransfer) -> None:
+        of_account = self.transfers[answered.account]
+        del of_account[answered.reference]
+        if not of_account:
+            del self.transfers[answered.account]
+        if answered.reason is None:
+            self.transfer_counts[answered.asset] -= 1
+
+    def forget_old(self, account: str, now: int, kept: int) -> None:
+        """At feature level 3: forget the account's old transfers, except its last `kept`. O(1) for each one."""
+        answered = self.transfers.get(account)
+        while answered is not None and len(answered) > kept:
+            oldest = next(iter(answered.values()))
+            if now <= oldest.time + TRANSFERS_KEPT_NS:
+                break
+            self.forget(oldest)
+
+    def share(self, now: int, kept: int) -> None:
+        """Begin with feature level 4. The transfers so far are sorted by time, then by account. O(n log n)."""
+        if self.queue is None:
+            for account in self.transfers:
+                self.forget_old(account, now, kept)
+            self.queue = deque(sorted(self.known_transfers(), key=attrgetter("time")))
+
+    def known_transfers(self) -> list[AnsweredTransfer]:
+        """All of them, in the order of a snapshot."""
+        if self.queue is not None:
+            return list(self.queue)
+        return list(chain.from_iterable([self.transfers[account].values() for account in sorted(self.transfers)]))
+
+    def balances(self, registry: OrderRegistry, account: str | None, asset: str | None) -> list[BalanceRecord]:
+        """Those that are not zero, sorted by account and asset."""
+        found: list[BalanceRecord] = []
+        for name in sorted(registry.accounts) if account is None else [account]:
+            known = registry.accounts.get(name)
+            for of_asset, balance in sorted(known.balances.items()) if known is not None else ():
+                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit):
+                    decimals = self.assets[of_asset].decimals
+                    amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
+                    found.append(BalanceRecord(name, of_asset, *[Number(amount, decimals) for amount in amounts]))
+        return found
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class State:
+    """Instruments, their books, every order and refusal still known, API keys, nodes, and how far each origin has come.
+
+    `watermarks` holds, per origin, the sequence of its last executed submission. `request` is the command at work.
+    `feature_level` says which rules apply. `nodes` has every node by its id, including removed ones; each change makes
+    a new dictionary, so whoever keeps the last one notices a change. `accounts` has those that are blocked, or have a
+    `cancel_at`. `cancel_times` has these times, each with its account, the earliest first. `old_invitations` has those
+    of nodes that are no longer in `nodes`, each with the log time since when, the oldest first.
+    """
+
+    __slots__ = (
+        "accounts",
+        "api_keys",
+        "books",
+        "cancel_times",
+        "funds",
+        "instruments",
+        "journal",
+        "nodes",
+        "old_invitations",
+        "refusal",
+        "refused_orders",
+        "registry",
+        "request",
+        "watermarks",
+    )
+
+    def __init__(self, closed_orders_kept: int, most_keys: int, feature_level: int) -> None:
+        self.instruments: dict[str, Instrument] = {}
+        self.books: dict[str, OrderBook] = {}
+        self.registry = OrderRegistry(closed_orders_kept)
+        self.refused_orders = RefusedOrders()
+        self.api_keys = ApiKeys(most_keys)
+        self.nodes: dict[str, NodeRecord] = {}
+        self.old_invitations: dict[str, int] = {}
+        self.funds = Funds()
+        self.accounts: dict[str, AccountRecord] = {}
+        self.cancel_times: list[tuple[int, str]] = []
+        self.journal = Journal()
+        self.request = Request(self.books, self.registry)
+        self.refusal: int = COMMAND_REJECTED
+        """The kind of the event if the command at work is refused. Only those about one order have more than one."""
+        self.feature_level = feature_level
+        self.watermarks: dict[str, int] = {}
+
+    @property
+    def feature_level(self) -> int:
+        return self.request.feature_level
+
+    @feature_level.setter
+    def feature_level(self, level: int) -> None:
+        self.request.feature_level = level
+        if level > 1:
+            self.registry.closed.share()
+        if level >= TRANSFER_LIMIT_LEVEL:
+            self.funds.share(self.journal.time, self.registry.closed.kept)
+
+    def is_spent(self, invitation: str) -> bool:
+        """Whether the invitation has added a node that was removed since. O(nodes)."""
+        removed = [node.invitation for node in self.nodes.values() if node.removed_at is not None]
+        return invitation in removed or invitation in self.old_invitations
+
+    def closed_order(self, closed: bytes) -> Order:
+        """A closed order as it was."""
+        row = read_row(OrderRow, self.registry.closed.row(closed))
+        order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account, {}))
+        order.closed = closed
+        return order
+
+    def open_book(self, instrument: Instrument) -> OrderBook:
+        """The book of an instrument that is new."""
+        symbol = instrument.symbol
+        book = self.books[symbol] = OrderBook(instrument)
+        self.set_instrument(book, instrument)
+        if instrument.max_open_orders is not None:
+            self.registry.limited_symbols[symbol] = instrument.max_open_orders
+        return book
+
+    def set_instrument(self, book: OrderBook, instrument: Instrument) -> None:
+        """Give the instrument of a book its assets, or other fees."""
+        listing = book.listing
+        self.instruments[instrument.symbol] = listing.instrument = instrument
+        if instrument.base_asset is None or instrument.quote_asset is None or instrument.fee_account is None:
+            return
+        base, quote = self.funds.assets[instrument.base_asset], self.funds.assets[instrument.quote_asset]
+        fee_balance = self.registry.account(instrument.fee_account).balance(quote.asset)
+        own_fees = {} if listing.settlement is None else listing.settlement.own_fees
+        listing.settlement = Settlement(instrument, base, quote, fee_balance, own_fees)
+
+    def account_record(self, name: str) -> AccountRecord:
+        return self.accounts.get(name) or AccountRecord(name)
+
+    def keep_account(self, record: AccountRecord) -> None:
+        """O(accounts with a `cancel_at`), but these are only moved."""
+        name = record.account
+        before = self.account_record(name).cancel_at
+        if before is not None:
+            del self.cancel_times[bisect_left(self.cancel_times, (before, name))]
+        if record.cancel_at is not None:
+            insort(self.cancel_times, (record.cancel_at, name))
+        if record == AccountRecord(name):
+            self.accounts.pop(name, None)
+        else:
+            self.accounts[name] = record
+
+    def is_blocked(self, account: str) -> bool:
+        """Whether the account may not enter or replace orders."""
+        record = self.accounts.get(account)
+        return record is not None and record.status == BLOCKED
+
+    def refuse(self, reason: Reason, detail: str | None = None, book: OrderBook | None = None) -> None:
+        """Refuse the command at work, which is not about one order."""
+        self.journal.refused(self.refusal, self.request, reason, detail, book, None)
+
+    def is_late(self, not_after: int | None) -> bool:
+        """Whether the time has passed until which a command may be executed."""
+        return not_after is not None and self.journal.time > not_after

@@ -1,0 +1,1 @@
+"""How an order is checked, matched and paid for."""

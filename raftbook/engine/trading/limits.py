@@ -1,0 +1,193 @@
+"""An instrument's limits: what it is, and what its venue allows in it.
+
+Percentages are integers in hundredths of a percent, and every comparison is exact.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from raftbook.engine.state.amounts import Refusal
+from raftbook.vocabulary.codes import BUY, NONE
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import (
+    DEFAULT_FEE_ACCOUNT,
+    FEE_DECIMALS,
+    MAX_DECIMALS,
+    MAX_INTEGER,
+    MOST_FEE,
+    MOST_PERCENT,
+    PERCENT_DECIMALS,
+    Reason,
+    SelfTradePrevention,
+)
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.vocabulary.commands import AddInstrument
+    from raftbook.vocabulary.types import Number
+
+_WHOLE: Final = 100 * 10**PERCENT_DECIMALS
+"""A hundred percent, in hundredths of a percent."""
+
+
+def band_around(last_price: int, band: int) -> tuple[int, int]:
+    """The lowest and the highest price inside `band`. O(1)."""
+    return -(last_price * (band - _WHOLE) // _WHOLE), last_price * (_WHOLE + band) // _WHOLE
+
+
+def _protection_limit(best_price: int, side: int, protection: int) -> int:
+    """The farthest price at which a market order of this side may trade. O(1)."""
+    lowest, highest = band_around(best_price, protection)
+    return highest if side == BUY else lowest
+
+
+def set_reach(price: i64, side: i64, book: OrderBook) -> i64:
+    """The highest rank that an arriving order may trade with. Also sets the price band for it in the book. O(1)."""
+    makers = book.opposite_of(side)
+    # A market order takes any price. No rank is above MAX_INTEGER, so as a limit it reaches every level.
+    limit_rank: i64 = MAX_INTEGER if price == NONE else price * makers.sign
+    if not book.listing.is_limited:
+        return limit_rank
+    instrument = book.instrument
+    if price == NONE and instrument.market_protection is not None and makers.best is not None:
+        limit = _protection_limit(makers.best.price, side, instrument.market_protection)
+        sign: int = makers.sign  # Compiled, a product with an i64 is one too, and the limit may not fit it.
+        limit_rank = max(-MAX_INTEGER, min(MAX_INTEGER, limit * sign))
+    book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
+    if instrument.price_band is not None and book.last_trade != NONE:
+        lowest, highest = band_around(book.last_trade, instrument.price_band)
+        book.lowest_trade, book.highest_trade = max(0, lowest), min(MAX_INTEGER, highest)
+    return limit_rank
+
+
+def beyond_limits(book: OrderBook, price: int, quantity: int, banded: bool) -> Refusal | None:
+    """Why the instrument allows no order of these terms; `banded` where its price must lie inside the band. O(1)."""
+    instrument = book.instrument
+    if instrument.min_quantity is not None and quantity < instrument.min_quantity:
+        return _QUANTITY_TOO_SMALL
+    if instrument.max_quantity is not None and quantity > instrument.max_quantity:
+        return _QUANTITY_TOO_LARGE
+    if price == NONE:
+        return None
+    if instrument.min_notional is not None and price * quantity < instrument.min_notional:
+        return _NOTIONAL_TOO_SMALL
+    if instrument.max_notional is not None and price * quantity > instrument.max_notional:
+        return _NOTIONAL_TOO_LARGE
+    if banded and instrument.price_band is not None and book.last_price is not None:
+        lowest, highest = band_around(book.last_price, instrument.price_band)
+        if not lowest <= price <= highest:
+            return _OUTSIDE_BAND
+    return None
+
+
+_QUANTITY_TOO_SMALL: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "the quantity is below the instrument's min_quantity")
+_QUANTITY_TOO_LARGE: Final = Refusal(Reason.QUANTITY_TOO_LARGE, "the quantity is above the instrument's max_quantity")
+_NOTIONAL_TOO_SMALL: Final = Refusal(
+    Reason.NOTIONAL_TOO_SMALL, "price times quantity is below the instrument's min_notional"
+)
+_NOTIONAL_TOO_LARGE: Final = Refusal(
+    Reason.NOTIONAL_TOO_LARGE, "price times quantity is above the instrument's max_notional"
+)
+_OUTSIDE_BAND: Final = Refusal(
+    Reason.PRICE_OUTSIDE_BAND, "the price is outside the instrument's price_band around the last trade"
+)
+
+
+def instrument_of(command: AddInstrument) -> Instrument | Refusal:
+    """The instrument that the command describes. O(1)."""
+    for name, decimals in (
+        ("price_decimals", command.price_decimals),
+        ("quantity_decimals", command.quantity_decimals),
+    ):
+        if not 0 <= decimals <= MAX_DECIMALS:
+            return _invalid(f"{name} must be from 0 to {MAX_DECIMALS}")
+    prices, quantities = command.price_decimals, command.quantity_decimals
+    units: dict[str, int | None] = {}
+    for name, number, decimals, largest in (
+        ("tick_size", command.tick_size, prices, MAX_INTEGER),
+        ("lot_size", command.lot_size, quantities, MAX_INTEGER),
+        ("min_quantity", command.min_quantity, quantities, MAX_INTEGER),
+        ("max_quantity", command.max_quantity, quantities, MAX_INTEGER),
+        ("min_notional", command.min_notional, prices + quantities, MAX_INTEGER),
+        ("max_notional", command.max_notional, prices + quantities, MAX_INTEGER),
+        ("price_band", command.price_band, PERCENT_DECIMALS, MOST_PERCENT),
+        ("market_protection", command.market_protection, PERCENT_DECIMALS, MOST_PERCENT),
+    ):
+        value = _limit_in_units(name, number, decimals, largest)
+        if isinstance(value, Refusal):
+            return value
+        units[name] = value
+    for what in ("quantity", "notional"):
+        minimum, maximum = units[f"min_{what}"], units[f"max_{what}"]
+        if minimum is not None and maximum is not None and minimum > maximum:
+            return _invalid(f"min_{what} must not be above max_{what}")
+    if command.max_open_orders is not None and not 0 < command.max_open_orders <= MAX_INTEGER:
+        return _invalid("max_open_orders must be above zero and fit 64 bits")
+    tick_size, lot_size = units["tick_size"], units["lot_size"]
+    assert tick_size is not None, "every instrument has a tick"
+    assert lot_size is not None, "every instrument has a lot"
+    instrument = Instrument(
+        command.symbol,
+        prices,
+        quantities,
+        tick_size,
+        lot_size,
+        units["min_quantity"],
+        units["max_quantity"],
+        units["min_notional"],
+        units["price_band"],
+        units["market_protection"],
+        command.max_open_orders,
+        command.self_trade_prevention or SelfTradePrevention.NONE,
+        max_notional=units["max_notional"],
+    )
+    return _with_assets(instrument, command)
+
+
+def _with_assets(instrument: Instrument, command: AddInstrument) -> Instrument | Refusal:
+    base, quote = command.base_asset, command.quote_asset
+    if base is None and quote is None:
+        if command.maker_fee is None and command.taker_fee is None and command.fee_account is None:
+            return instrument
+        return _invalid("only an instrument with a base_asset and a quote_asset has fees")
+    if base is None or quote is None or base == quote:
+        return _invalid("name both base_asset and quote_asset, and not the same")
+    fees = fees_of(command.maker_fee, command.taker_fee)
+    if isinstance(fees, Refusal):
+        return fees
+    maker_fee, taker_fee = fees
+    return instrument._replace(
+        base_asset=base,
+        quote_asset=quote,
+        maker_fee=maker_fee,
+        taker_fee=taker_fee,
+        fee_account=command.fee_account or DEFAULT_FEE_ACCOUNT,
+    )
+
+
+def fees_of(maker_fee: Number | None, taker_fee: Number | None) -> tuple[int, int] | Refusal:
+    """Of maker and taker, in ten-thousandths of a percent. O(1)."""
+    maker = 0 if maker_fee is None else maker_fee.to_units(FEE_DECIMALS)
+    taker = 0 if taker_fee is None else taker_fee.to_units(FEE_DECIMALS)
+    if maker is None or not -MOST_FEE <= maker <= MOST_FEE:
+        return _invalid(f"maker_fee must be from -100 to 100 percent, with at most {FEE_DECIMALS} decimals")
+    if taker is None or not 0 <= taker <= MOST_FEE:
+        return _invalid(f"taker_fee must be from 0 to 100 percent, with at most {FEE_DECIMALS} decimals")
+    return maker, taker
+
+
+def _limit_in_units(name: str, number: Number | None, decimals: int, largest: int) -> int | Refusal | None:
+    if number is None:
+        return None
+    units = number.to_units(decimals)
+    if units is None or not 0 < units <= largest:
+        fits = "fit 64 bits" if largest == MAX_INTEGER else f"be at most {largest // 10**decimals}"
+        return _invalid(f"{name} must be above zero, have at most {decimals} decimals and {fits}")
+    return units
+
+
+def _invalid(detail: str) -> Refusal:
+    return Refusal(Reason.INVALID_INSTRUMENT, detail)

@@ -1,0 +1,201 @@
+"""Matching: what an arriving order does to the book, from its arrival to its end or its rest.
+
+This is the one place where an order trades with the book (auction.py lets a whole book trade with itself). `arrive`
+runs an order that is in no book: a new one, one that lost its place by a replace, or an elected stop. The rules are
+those of every price-time market (Nasdaq Equity 4, Rule 4757; CME's FIFO):
+
+1. The best price first, and at one price whoever has waited longest.
+2. A trade prints at the price of the order that was resting.
+3. What cannot trade rests (a limit order that is good for longer than now) or is canceled: `ioc`, `no_liquidity` for a
+   market order, and `fok`, which is all or nothing and therefore looks before it trades.
+
+Three things can stop an order before its quantity or its limit does: an order of its own account (self_trade.py), the
+protection of market orders, and the price band, whose breach turns continuous trading into an auction.
+
+A market order never rests while trading, whatever its time in force: `gtc` means the same as `ioc` (Binance spot
+reports its market orders as GTC, and they behave so). In an auction nothing trades, and every order waits.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from raftbook.engine.state.amounts import product_fits
+from raftbook.engine.trading.limits import set_reach
+from raftbook.engine.trading.self_trade import available_to, prevent_self_trade
+from raftbook.engine.trading.settlement import settle
+from raftbook.vocabulary.codes import (
+    AUCTION,
+    CANCELED,
+    FILLED,
+    FOK,
+    IOC,
+    NO_PREVENTION,
+    NONE,
+    OPEN,
+    ORDER_CANCELED,
+    ORDER_RESTATED,
+)
+from raftbook.vocabulary.types import MAX_INTEGER, Reason
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.event_writer import Journal
+    from raftbook.engine.state.order import Order, PriceLevel
+    from raftbook.engine.state.order_book import BookSide, OrderBook
+    from raftbook.engine.state.registry import OrderRegistry
+
+# Compiled, a module's own Final is found at once; an enum's member is looked up each time.
+_BY_FOK: Final = Reason.FOK
+_BY_IOC: Final = Reason.IOC
+_NO_LIQUIDITY: Final = Reason.NO_LIQUIDITY
+
+
+def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+    """Trade the order, then let its remainder rest or cancel it. In an auction, the order waits.
+
+    O(1) per trade, plus O(log levels) for each level that goes and for a remainder at a new price. `fok` looks ahead
+    first (`_can_fill`).
+    """
+    if book.phase == AUCTION:
+        _gather(order, book, registry, journal)
+        return
+    time_in_force = order.time_in_force
+    remainder_reason = _NO_LIQUIDITY if order.price == NONE else _BY_IOC
+    makers = book.opposite_of(order.side)
+    if makers.best is not None and (order.price == NONE or makers.reaches(order.price)):
+        limit_rank = set_reach(order.price, order.side, book)
+        if time_in_force == FOK and not _can_fill(order, makers, limit_rank, book):
+            _cancel_remainder(order, _BY_FOK, book, registry, journal)
+            return
+        stopped_by = _trade(order, makers, limit_rank, book, registry, journal)
+        if order.leaves_quantity == 0:
+            if order.status == OPEN:
+                registry.close(order, FILLED)
+                journal.filled(order)
+            return
+        if stopped_by is not None:
+            if stopped_by is Reason.OUT_OF_RANGE:
+                _cancel_remainder(order, stopped_by, book, registry, journal)
+                return
+            if stopped_by is Reason.VOLATILITY:
+                journal.status_changed(book, AUCTION, stopped_by)
+            remainder_reason = stopped_by
+    elif time_in_force == FOK:
+        remainder_reason = _BY_FOK
+    if order.price == NONE or time_in_force in (IOC, FOK):
+        _cancel_remainder(order, remainder_reason, book, registry, journal)
+    else:
+        _rest(order, book, registry, journal)
+
+
+def _gather(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+    """Wait for the uncross."""
+    assert order.time_in_force != FOK, "a fok is refused in an auction"
+    _rest(order, book, registry, journal)
+    if order.time_in_force == IOC and order.price != NONE and order.status == OPEN:
+        book.until_uncross[order.order_id] = order
+
+
+def _rest(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+    """Put the order into the book, or cancel it if its notional or all quantities at its price could exceed 64 bits.
+
+    New orders and replaces were checked for this before. So it can happen only to a sell that traded above its limit,
+    and to an elected stop. O(1), O(log levels) at a new price.
+    """
+    side = book.side_of(order.side)
+    if order.price != NONE and (order.notional != 0 or order.stop_price != NONE):
+        level = side.level_at(order.price)
+        if not order.notional_fits() or (level is not None and not level.has_room_for(order.leaves_quantity)):
+            _cancel_remainder(order, Reason.OUT_OF_RANGE, book, registry, journal)
+            return
+    side.add(order)
+
+
+def _trade(
+    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, journal: Journal
+) -> Reason | None:
+    """Trade with the first order at the best price until nothing is left, or nothing within reach.
+
+    Returns what stopped the taker before its quantity and its limit did: `volatility` if the next trade would have left
+    the band, `out_of_range` if its notional would have left 64 bits (a maker's never does, see `_rest`), or
+    `market_protection`. Self-trade prevention closes the taker itself.
+    """
+    prevents = taker.self_trade_prevention != NO_PREVENTION
+    settlement = book.listing.settlement
+    while taker.leaves_quantity > 0:
+        level = makers.best
+        if level is None:
+            return None
+        if level.rank > limit_rank:
+            return Reason.MARKET_PROTECTION if taker.price == NONE else None
+        price = level.price
+        maker = level.head
+        assert maker is not None, "an empty level stayed in the book"
+        if prevents and maker.account is taker.account:
+            prevent_self_trade(taker, maker, makers, book, registry, journal)
+            if taker.status != OPEN:
+                return None
+            continue
+        if not book.lowest_trade <= price <= book.highest_trade:
+            return Reason.VOLATILITY
+        quantity = maker.leaves_quantity - maker.hidden_quantity
+        quantity = min(quantity, taker.leaves_quantity)
+        if not product_fits(price, quantity, taker.notional):
+            return Reason.OUT_OF_RANGE
+        taker.fill(price, quantity)
+        maker.fill(price, quantity)
+        level.trade(quantity)
+        book.last_trade = price
+        if settlement is not None:
+            settle(settlement, maker, taker, price, quantity)
+        journal.traded(book, maker, taker, price, quantity, in_auction=False)
+        after_fill(maker, level, makers, book, registry, journal)
+    return None
+
+
+def after_fill(
+    order: Order, level: PriceLevel, side: BookSide, book: OrderBook, registry: OrderRegistry, journal: Journal
+) -> None:
+    """A waiting order has traded: it ends if nothing is left, and an iceberg shows its next tip."""
+    if order.leaves_quantity == 0:
+        side.remove(order)
+        registry.close(order, FILLED)
+        journal.filled(order)
+    elif order.leaves_quantity == order.hidden_quantity:
+        level.refresh(order)
+        journal.order_event(ORDER_RESTATED, book, order, Reason.ICEBERG_REFRESH, NONE)
+
+
+def _can_fill(taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) -> bool:
+    """Whether the whole quantity would trade now.
+
+    O(levels within reach), with self-trade prevention O(orders within reach); in either case no more than it needs.
+    """
+    prevents = taker.self_trade_prevention != NO_PREVENTION
+    needed: int = taker.leaves_quantity
+    notional: int = taker.notional
+    for rank in makers.ranks:
+        if rank > limit_rank:
+            return False
+        level = makers.levels[rank]
+        price: int = level.price
+        available, ends_here = level.quantity + level.hidden_quantity, False
+        if prevents:
+            available, ends_here = available_to(taker, level, needed)
+        if available and not book.lowest_trade <= price <= book.highest_trade:
+            return False
+        notional += price * min(needed, available)
+        needed -= available
+        if needed <= 0:
+            return notional <= MAX_INTEGER
+        if ends_here:
+            return False
+    return False
+
+
+def _cancel_remainder(order: Order, reason: Reason, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+    """End an order that is in no book."""
+    registry.close(order, CANCELED)
+    journal.order_event(ORDER_CANCELED, book, order, reason, NONE)

@@ -1,0 +1,89 @@
+"""Self-trade prevention: what happens instead of a trade between two orders of one account.
+
+The taker's mode decides. Nothing prints; every event names the order that prevented it. The modes are those of CME
+and Binance (`cancel_newest` is their "expire taker", `cancel_oldest` their "expire maker") and Coinbase's
+`decrement_and_cancel`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from raftbook.vocabulary.codes import (
+    CANCEL_BOTH,
+    CANCEL_NEWEST,
+    CANCEL_OLDEST,
+    CANCELED,
+    DECREMENT_AND_CANCEL,
+    ORDER_CANCELED,
+    ORDER_RESTATED,
+)
+from raftbook.vocabulary.types import Reason
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.event_writer import Journal
+    from raftbook.engine.state.order import Order, PriceLevel
+    from raftbook.engine.state.order_book import BookSide, OrderBook
+    from raftbook.engine.state.registry import OrderRegistry
+
+_SELF_TRADE: Final = Reason.SELF_TRADE
+
+
+def prevent_self_trade(
+    taker: Order, maker: Order, makers: BookSide, book: OrderBook, registry: OrderRegistry, journal: Journal
+) -> None:
+    """The best maker is the taker's own: one of the two, or both, are canceled or reduced, the maker first. O(1)."""
+    mode = taker.self_trade_prevention
+    cancels_maker = mode in (CANCEL_OLDEST, CANCEL_BOTH)
+    cancels_taker = mode in (CANCEL_NEWEST, CANCEL_BOTH)
+    decrement: i64 = 0
+    if mode == DECREMENT_AND_CANCEL:
+        decrement = min(taker.leaves_quantity, maker.leaves_quantity)
+        cancels_maker = maker.leaves_quantity == decrement
+        cancels_taker = taker.leaves_quantity == decrement
+    if cancels_maker:
+        makers.remove(maker)
+        registry.close(maker, CANCELED)
+        journal.order_event(ORDER_CANCELED, book, maker, _SELF_TRADE, taker.order_id)
+    elif decrement > 0:
+        assert maker.level is not None
+        maker.keep_entered_terms()
+        maker.level.reduce(maker, decrement)
+        maker.quantity -= decrement
+        maker.renew_text()
+        journal.order_event(ORDER_RESTATED, book, maker, _SELF_TRADE, taker.order_id)
+    if cancels_taker:
+        registry.close(taker, CANCELED)
+        journal.order_event(ORDER_CANCELED, book, taker, _SELF_TRADE, maker.order_id)
+    elif decrement > 0:
+        taker.keep_entered_terms()
+        taker.leaves_quantity -= decrement
+        taker.quantity -= decrement
+        taker.renew_text()
+        journal.order_event(ORDER_RESTATED, book, taker, _SELF_TRADE, maker.order_id)
+
+
+def available_to(taker: Order, level: PriceLevel, needed: int) -> tuple[int, bool]:
+    """What this level has to trade for the taker, or enough of it, and whether prevention ends the look ahead there.
+
+    Own orders that would only be canceled do not count. In the other modes less than everything would trade at the
+    first of them. What waits ahead of it counts with what it shows, since the next tip of an iceberg joins the back.
+    O(orders that show as much as is needed).
+    """
+    ahead: int = 0
+    own: int = 0
+    is_barrier = taker.self_trade_prevention != CANCEL_OLDEST
+    for maker in level:
+        leaves: int = maker.leaves_quantity
+        hidden: int = maker.hidden_quantity
+        if maker.account is taker.account:
+            if is_barrier:
+                return ahead, True
+            own += leaves
+        else:
+            ahead += leaves - hidden
+            if ahead >= needed:
+                return ahead, False
+    return level.quantity + level.hidden_quantity - own, False

@@ -1,0 +1,134 @@
+"""Settlement: whether an order is paid for, what a market order that buys would cost, and what a trade moves.
+
+This is for instruments that have assets. An order holds money while it waits, in the book or among the stops
+(order.py). While an order arrives, nobody else can use what it needs, so it need not hold anything.
+
+Every amount is in units of its asset. `add_instrument` has seen to it that a lot, and a tick times a lot, are whole
+numbers of them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from raftbook.engine.state.amounts import Refusal, decimal_text
+from raftbook.engine.state.listing import Fees, Settlement, fee_on
+from raftbook.engine.trading.limits import set_reach
+from raftbook.vocabulary.codes import BUY, NO_PREVENTION, NONE, SELL
+from raftbook.vocabulary.types import MOST_FEE, Reason
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.order import Account, Order, PriceLevel
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.request import Request
+
+ANY_QUANTITY: Final = 2**64
+"""More than any order may have."""
+
+
+def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quantity: i64) -> None:
+    """Both have traded: move the assets, and take the fees. O(1)."""
+    maker_fees, taker_fees = maker.fees, taker.fees
+    assert maker_fees is not None
+    assert taker_fees is not None
+    traded = settlement.base_amount(quantity)
+    cost = settlement.quote_amount(price * quantity)
+    taker_fee = fee_on(cost, taker_fees.taker)
+    maker_fee = fee_on(cost, maker_fees.maker)
+    if maker_fees.maker < 0:
+        maker_fee = -min(fee_on(cost, -maker_fees.maker), taker_fee)
+    settlement.maker_fee, settlement.taker_fee = maker_fee, taker_fee
+    if taker.side == SELL:
+        traded, cost = -traded, -cost
+    taker.account.balance(settlement.base_asset).amount += traded
+    maker.account.balance(settlement.base_asset).amount -= traded
+    taker.account.balance(settlement.quote_asset).amount -= cost + taker_fee
+    maker.account.balance(settlement.quote_asset).amount += cost - maker_fee
+    settlement.fee_balance.amount += taker_fee + maker_fee
+    maker.hold()
+    if taker.level is not None:
+        taker.hold()
+
+
+def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i64:
+    """How much the account has free of what an order of this side holds. O(1)."""
+    balance = None if account is None else account.balances.get(settlement.asset_of(side))
+    if balance is None:
+        return 0
+    return balance.free
+
+
+def refusal_without_funds(
+    settlement: Settlement, account: Account | None, side: i64, needed: i64, held: i64
+) -> Refusal | None:
+    """Why the account cannot enter an order that needs so much; NONE is more than anybody has.
+
+    `held` is what the order holds already.
+    """
+    free = held + free_funds(settlement, account, side)
+    if NONE < needed <= free:
+        return None
+    asset, decimals = settlement.asset_of(side), settlement.base_decimals if side == SELL else settlement.quote_decimals
+    amount = decimal_text(free, decimals)
+    if needed == NONE:
+        detail = f"the order can cost more than the {amount} {asset} that is free"
+    else:
+        verb = "sells" if side == SELL else "can cost"
+        detail = f"the order {verb} {decimal_text(needed, decimals)} {asset}, but only {amount} is free"
+    return Refusal(Reason.INSUFFICIENT_FUNDS, detail)
+
+
+def at_market(
+    settlement: Settlement, book: OrderBook, request: Request, wanted: int, fees: Fees, money: int
+) -> tuple[int, bool]:
+    """How much of the quantity `wanted` a market order would buy now for this money, and whether it lacks money.
+
+    It looks at all that the order would meet, but not at own orders, unless they may trade with each other.
+
+    O(levels within reach), with own orders O(orders within reach); in either case no more than it needs.
+    """
+    sellers, listing = book.asks, book.listing
+    limit_rank = set_reach(NONE, BUY, book)
+    account, prevention = request.known_account, request.self_trade_prevention
+    if prevention == NONE:
+        prevention = listing.self_trade_prevention
+    is_mixed = prevention != NO_PREVENTION and account is not None and len(account.open_orders) > 0
+    lot: int = listing.lot_size
+    factor: int = settlement.quote_factor
+    divisor: int = settlement.quote_divisor
+    rate: int = fees.taker
+    # The most that the trades may cost, so that the money pays the fee too.
+    left = (MOST_FEE * (money + 1) - 1) // (MOST_FEE + rate)
+    bought: int = 0
+    for level in sellers.best_levels():
+        if level.rank > limit_rank or bought == wanted:
+            break
+        price: int = level.price
+        lot_cost = price * lot * factor // divisor
+        affordable = left // lot_cost * lot
+        offered = level.quantity + level.hidden_quantity
+        if is_mixed:
+            offered = _offered_by_others(level, account, min(affordable, wanted - bought))
+        if offered == 0:
+            continue
+        if not book.lowest_trade <= price <= book.highest_trade:
+            break
+        taken = min(offered, wanted - bought)
+        if taken > affordable:
+            return bought + affordable, True
+        bought += taken
+        left -= taken // lot * lot_cost
+    return bought, False
+
+
+def _offered_by_others(level: PriceLevel, account: Account | None, enough: int) -> int:
+    """What orders of other accounts offer at this level. It stops counting at more than `enough`."""
+    offered: int = 0
+    for order in level:
+        if order.account is not account:
+            offered += order.leaves_quantity
+            if offered > enough:
+                break
+    return offered

@@ -1,0 +1,417 @@
+"""Validation: may this command be carried out, and what does it mean in the instrument's integer units?
+
+Each function returns the terms to carry out, or a `Refusal`, and changes nothing. The order of the checks is part of
+the behavior, since the first that fails names the reason:
+
+1. shape: the fields go together (`invalid_order`);
+2. time: it has not expired already (`expired`);
+3. precision, tick, lot and 64 bits of each number, never rounded;
+4. an iceberg's tip against its quantity;
+5. range: price times quantity, and all that would wait at the price, fit 64 bits (`out_of_range`);
+6. the instrument's own limits (limits.py);
+7. `post_only`: it would trade now;
+8. money: what it would hold is free (`insufficient_funds`).
+
+orders.py has the checks before these: repeated submission, lateness, symbol, trading status.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from raftbook.engine.state.amounts import Refusal, decimal_text, product_fits
+from raftbook.engine.state.order import Terms
+from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
+from raftbook.engine.trading.limits import beyond_limits
+from raftbook.engine.trading.settlement import ANY_QUANTITY, at_market, free_funds, refusal_without_funds
+from raftbook.vocabulary.codes import (
+    BUY,
+    DAY,
+    FOK,
+    GTD,
+    IOC,
+    LIMIT,
+    MARKET,
+    NONE,
+    SELL,
+    STOP,
+    STOP_LIMIT,
+    TRADING,
+    UNTRIGGERED,
+)
+from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.types import (
+    DAY_NS,
+    MAX_INTEGER,
+    MOST_TIPS,
+    Number,
+    OrderType,
+    Reason,
+)
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.listing import Listing, Settlement
+    from raftbook.engine.state.order import Order
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.registry import OrderRegistry
+    from raftbook.engine.state.request import Request
+
+_INVALID: Final = -3
+"""Instead of a number of units: the number cannot be given in them."""
+
+
+def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, time: i64) -> Terms | Refusal:
+    """The terms of the new order. `time` is log time, ns. O(1)."""
+    misshapen = _shape_of_new_order(request, book.listing)
+    if misshapen is not None:
+        return misshapen
+    terms = _terms_of_request(request, book.listing, time)
+    if not isinstance(terms, Terms):
+        return terms
+    if request.spend != NONE:
+        refusal = _set_quantity_for_spend(request, book, terms)
+        if refusal is not None:
+            return refusal
+    price, quantity = terms.price, terms.quantity
+    if terms.display_quantity != NONE:
+        refusal = _tip_too_small(terms.display_quantity, quantity, named=True)
+        if refusal is not None:
+            return refusal
+    could_wait = (
+        book.phase != TRADING
+        or terms.stop_price != NONE
+        or (request.order_type == LIMIT and request.time_in_force not in (IOC, FOK))
+    )
+    if price != NONE:
+        # The notional of an order without a price is checked as it trades, and the level of a stop when it rests.
+        if not product_fits(price, quantity, 0):
+            return _NOTIONAL_TOO_LARGE
+        if request.order_type == LIMIT and could_wait:
+            level = book.side_of(request.side).level_at(price)
+            if level is not None and not level.has_room_for(quantity):
+                return _LEVEL_FULL
+    if book.listing.is_limited:
+        refusal = beyond_limits(book, price, quantity, book.phase == TRADING and request.order_type == LIMIT)
+        if refusal is None and could_wait and registry.has_too_many_open(request.account, book.symbol):
+            refusal = _TOO_MANY_OPEN
+        if refusal is not None:
+            return refusal
+    if request.post_only and price != NONE and book.opposite_of(request.side).reaches(price):
+        return _WOULD_TRADE
+    if book.listing.settlement is not None:
+        refusal = _lack_of_funds(request, book, terms, book.listing.settlement)
+        if refusal is not None:
+            return refusal
+    return terms
+
+
+def _terms_of_request(request: Request, listing: Listing, time: i64) -> Terms | Refusal:
+    """In units, and on tick and lot. They are `request.terms`, and so those of the next command later."""
+    terms = request.terms
+    terms.stop_price = terms.display_quantity = terms.spend = NONE
+    terms.expire_time = _end_of_day(time) if request.time_in_force == DAY else request.expire_time
+    if terms.expire_time != NONE and terms.expire_time <= time:
+        return _EXPIRED
+    terms.price = _units(request.price, request.price_decimals, listing.price_decimals, listing.tick_size)
+    if terms.price == _INVALID:
+        return _price_refusal("price", request, listing)
+    if request.stop_price != NONE:
+        terms.stop_price = _units(
+            request.stop_price, request.stop_price_decimals, listing.price_decimals, listing.tick_size
+        )
+        if terms.stop_price == _INVALID:
+            return _price_refusal("stop_price", request, listing)
+    terms.quantity = _units(request.quantity, request.quantity_decimals, listing.quantity_decimals, listing.lot_size)
+    if terms.quantity == _INVALID:
+        return _quantity_refusal("quantity", request, listing)
+    if request.display_quantity != NONE:
+        terms.display_quantity = _units(
+            request.display_quantity, request.display_quantity_decimals, listing.quantity_decimals, listing.lot_size
+        )
+        if terms.display_quantity == _INVALID:
+            return _quantity_refusal("display_quantity", request, listing)
+    return terms
+
+
+def _set_quantity_for_spend(request: Request, book: OrderBook, terms: Terms) -> Refusal | None:
+    """The largest quantity that the order can buy for `spend`. O(levels that it would trade with)."""
+    settlement = book.listing.settlement
+    assert settlement is not None, "an instrument without assets has no `spend`"
+    spend = _units(request.spend, request.spend_decimals, settlement.quote_decimals, 1)
+    if spend == _INVALID:
+        return _spend_refusal(request, settlement)
+    fees = settlement.fees_of(request.account)
+    quantity, is_short = at_market(settlement, book, request, ANY_QUANTITY, fees, spend)
+    if quantity > MAX_INTEGER:
+        return Refusal(Reason.OUT_OF_RANGE, "the quantity would not fit 64 bits; spend less")
+    if quantity == 0:
+        return _ONE_LOT_COSTS_MORE if is_short else _NOBODY_SELLS
+    terms.quantity = quantity
+    terms.spend = spend
+    return None
+
+
+def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: Settlement) -> Refusal | None:
+    account, side = request.known_account, request.side
+    fees = settlement.fees_of(request.account)
+    if side == SELL or terms.price != NONE:
+        needed = settlement.needed(side, terms.price, terms.quantity, fees)
+        return refusal_without_funds(settlement, account, side, needed, 0)
+    if terms.spend != NONE:
+        return refusal_without_funds(settlement, account, side, terms.spend, 0)
+    free = free_funds(settlement, account, side)
+    _, is_short = at_market(settlement, book, request, terms.quantity, fees, free)
+    return refusal_without_funds(settlement, account, side, NONE, 0) if is_short else None
+
+
+def _end_of_day(time: i64) -> i64:
+    """Where the next day of UTC begins."""
+    days: int = time // DAY_NS + 1
+    return min(days * DAY_NS, MAX_INTEGER)
+
+
+def judge_replace(request: Request, order: Order, book: OrderBook, time: i64) -> Terms | Refusal:
+    """The order's terms as the replace would have them; a quantity of at most what has traded ends it. O(1)."""
+    misshapen = _shape_of_replace(request, order)
+    if misshapen is not None:
+        return misshapen
+    if request.expire_time != NONE and request.expire_time <= time:
+        return _EXPIRED
+    changed = _terms_of_request(request, book.listing, -1)
+    if not isinstance(changed, Terms):
+        return changed
+    terms = order.terms()
+    if changed.price != NONE:
+        terms.price = changed.price
+    if changed.stop_price != NONE:
+        terms.stop_price = changed.stop_price
+    if changed.quantity != NONE:
+        terms.quantity = changed.quantity
+    if changed.display_quantity != NONE:
+        terms.display_quantity = NONE if changed.display_quantity == 0 else changed.display_quantity
+    if changed.expire_time != NONE:
+        terms.expire_time = changed.expire_time
+    if terms.quantity <= order.filled_quantity:
+        return terms
+    refusal = None
+    if terms.display_quantity != NONE:
+        refusal = _tip_too_small(terms.display_quantity, terms.quantity, named=request.display_quantity != NONE)
+    if refusal is None and terms.price != NONE:
+        refusal = _range_refusal_of_replace(terms, order, book)
+    is_trading = book.phase == TRADING
+    if refusal is None and book.listing.is_limited:
+        banded = is_trading and order.status != UNTRIGGERED and terms.price != order.price
+        refusal = beyond_limits(book, terms.price, terms.quantity, banded)
+    if refusal is None and order.post_only and is_trading and terms.price != NONE:
+        refusal = _WOULD_TRADE if book.opposite_of(order.side).reaches(terms.price) else None
+    settlement = book.listing.settlement
+    if refusal is None and settlement is not None:
+        fees = settlement.fees_of(order.account.name)
+        needed = settlement.needed(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
+        refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
+    return terms if refusal is None else refusal
+
+
+def _range_refusal_of_replace(terms: Terms, order: Order, book: OrderBook) -> Refusal | None:
+    leaves = terms.quantity - order.filled_quantity
+    if not product_fits(terms.price, leaves, order.notional):
+        return _NOTIONAL_TOO_LARGE
+    if order.status == UNTRIGGERED:
+        return None
+    level = book.side_of(order.side).level_at(terms.price)
+    if level is not None:
+        own = order.leaves_quantity if level is order.level else 0
+        if not level.has_room_for(leaves - own):
+            return _LEVEL_FULL
+    return None
+
+
+def repeats(request: Request, order: Order) -> bool:
+    """Whether this submission says the same as the one that placed the order. O(1).
+
+    What counts is the content as it was entered, whatever a replace has made of it since; 100.5 and 100.50 are the same
+    price.
+    """
+    listing, entered = order.listing, order.entered_terms()
+    prices, quantities = listing.price_decimals, listing.quantity_decimals
+    return (
+        order.matches(request)
+        and _units(request.price, request.price_decimals, prices, 1) == entered.price
+        and _names_quantity(request, entered, listing)
+        and _units(request.stop_price, request.stop_price_decimals, prices, 1) == entered.stop_price
+        and _units(request.display_quantity, request.display_quantity_decimals, quantities, 1)
+        == entered.display_quantity
+        and request.expire_time == (entered.expire_time if order.time_in_force == GTD else NONE)
+    )
+
+
+def _names_quantity(request: Request, entered: Terms, listing: Listing) -> bool:
+    """Whether the quantity, or `spend`, is the same."""
+    if request.spend == NONE:
+        quantity = _units(request.quantity, request.quantity_decimals, listing.quantity_decimals, 1)
+        return entered.spend == NONE and quantity == entered.quantity
+    settlement = listing.settlement
+    return settlement is not None and entered.spend == _units(
+        request.spend, request.spend_decimals, settlement.quote_decimals, 1
+    )
+
+
+# --- Numbers ---------------------------------------------------------------------------------------------------------
+
+
+def _units(mantissa: i64, decimals: i64, wanted_decimals: i64, step: i64) -> i64:
+    """A number in units of 10**-`wanted_decimals`. NONE stays NONE.
+
+    _INVALID if it has more decimals than that, is no multiple of `step`, or does not fit 64 bits.
+    """
+    if mantissa == NONE:
+        return NONE
+    if decimals != wanted_decimals:
+        if decimals == BEYOND_64_BITS:
+            return _INVALID
+        units = Number(mantissa, decimals).to_units(wanted_decimals)
+        if units is None or units > MAX_INTEGER:
+            return _INVALID
+        mantissa = units
+    if step != 1 and mantissa % step != 0:
+        return _INVALID
+    return mantissa
+
+
+def _price_refusal(name: str, request: Request, listing: Listing) -> Refusal:
+    """Why the number in this field is not a price of the instrument."""
+    units = getattr(request.command(), name).to_units(listing.price_decimals)
+    if units is None:
+        return Refusal(Reason.PRICE_TOO_PRECISE, f"{name} may have at most {listing.price_decimals} decimals")
+    if units % listing.instrument.tick_size:
+        tick = decimal_text(listing.tick_size, listing.price_decimals)
+        return Refusal(Reason.PRICE_NOT_ON_TICK, f"{name} must be a multiple of the tick size {tick}")
+    return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
+
+
+def _quantity_refusal(name: str, request: Request, listing: Listing) -> Refusal:
+    units = getattr(request.command(), name).to_units(listing.quantity_decimals)
+    if units is None:
+        return Refusal(Reason.QUANTITY_TOO_PRECISE, f"{name} may have at most {listing.quantity_decimals} decimals")
+    if units % listing.instrument.lot_size:
+        lot = decimal_text(listing.lot_size, listing.quantity_decimals)
+        return Refusal(Reason.QUANTITY_NOT_ON_LOT, f"{name} must be a multiple of the lot size {lot}")
+    return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
+
+
+def _spend_refusal(request: Request, settlement: Settlement) -> Refusal:
+    command = request.command()
+    assert isinstance(command, NewOrder)
+    assert command.spend is not None
+    if command.spend.to_units(settlement.quote_decimals) is None:
+        detail = f"spend may have at most {settlement.quote_decimals} decimals"
+        return Refusal(Reason.QUANTITY_TOO_PRECISE, detail)
+    return Refusal(Reason.OUT_OF_RANGE, "spend does not fit 64 bits")
+
+
+# --- Shapes ----------------------------------------------------------------------------------------------------------
+
+
+def _invalid(detail: str) -> Refusal:
+    return Refusal(Reason.INVALID_ORDER, detail)
+
+
+_LEVEL_FULL: Final = Refusal(Reason.OUT_OF_RANGE, "all orders at this price together would not fit 64 bits")
+_NOTIONAL_TOO_LARGE: Final = Refusal(
+    Reason.OUT_OF_RANGE, "price times quantity would not fit 64 bits; enter a smaller quantity"
+)
+_TOO_MANY_TIPS: Final = Refusal(
+    Reason.DISPLAY_QUANTITY_TOO_SMALL, f"display_quantity must be at least a {MOST_TIPS}th of the quantity"
+)
+_EXPIRED: Final = Refusal(Reason.EXPIRED, "expire_time is not later than log time; enter a later one")
+_TOO_MANY_OPEN: Final = Refusal(
+    Reason.TOO_MANY_OPEN_ORDERS,
+    "the account has as many open orders as it may have here; cancel one, and enter this one under a new id",
+)
+_WOULD_TRADE: Final = Refusal(
+    Reason.POST_ONLY_WOULD_TRADE, "the price crosses the book; enter a price that rests, or drop post_only"
+)
+
+
+_NOBODY_SELLS: Final = Refusal(Reason.NO_LIQUIDITY, "there is no order to buy from")
+_ONE_LOT_COSTS_MORE: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "one lot costs more than spend")
+
+
+def _label(order_type: int) -> str:
+    return OrderType(order_type).label
+
+
+def _shape_of_new_order(request: Request, listing: Listing) -> Refusal | None:
+    order_type, time_in_force = request.order_type, request.time_in_force
+    if request.spend != NONE:
+        if listing.settlement is None or order_type != MARKET or request.side == SELL:
+            return _invalid("spend needs a market order that buys, in an instrument with assets")
+        if request.spend <= 0:
+            return _invalid("spend must be above zero")
+    elif request.quantity <= 0:
+        return _invalid("quantity must be above zero")
+    if order_type in (LIMIT, STOP_LIMIT):
+        if request.price == NONE:
+            return _invalid(f"a {_label(order_type)} order needs a price")
+        if request.price <= 0:
+            return _invalid("price must be above zero")
+    elif request.price != NONE:
+        return _invalid(f"a {_label(order_type)} order has no price; enter a limit or stop_limit order to set one")
+    may_rest = request.price != NONE and time_in_force not in (IOC, FOK)
+    if order_type in (LIMIT, MARKET):
+        if request.stop_price != NONE:
+            return _invalid("only a stop or stop_limit order has a stop_price")
+    elif request.stop_price == NONE:
+        return _invalid(f"a {_label(order_type)} order needs a stop_price")
+    elif request.stop_price <= 0:
+        return _invalid("stop_price must be above zero")
+    elif order_type == STOP and request.side == BUY and listing.settlement is not None:
+        return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
+    elif time_in_force == FOK:
+        return _invalid("a stop cannot be fok; enter it as ioc, which trades what it can when it is elected")
+    if request.post_only and not (may_rest and order_type == LIMIT):
+        return _invalid("post_only needs a limit order that may rest: time_in_force gtc, day or gtd")
+    if request.display_quantity != NONE:
+        if not may_rest:
+            return _invalid("display_quantity needs an order with a price that may rest: time_in_force gtc, day or gtd")
+        if request.display_quantity <= 0:
+            return _invalid("display_quantity must be above zero")
+    if (request.expire_time != NONE) is not (time_in_force == GTD):
+        return _invalid("expire_time goes with time_in_force gtd, and gtd needs one")
+    return None
+
+
+def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
+    price, quantity, stop_price = request.price, request.quantity, request.stop_price
+    tip, expire_time = request.display_quantity, request.expire_time
+    if price == NONE and quantity == NONE and stop_price == NONE and tip == NONE and expire_time == NONE:
+        return _invalid("name what shall change: price, quantity, stop_price, display_quantity or expire_time")
+    if price != NONE:
+        if order.price == NONE:
+            return _invalid(f"a {_label(order.order_type)} order has no price")
+        if price <= 0:
+            return _invalid("price must be above zero")
+    if quantity == BELOW_ZERO:
+        return _invalid("quantity must not be negative; zero cancels the order")
+    if stop_price != NONE:
+        if order.status != UNTRIGGERED:
+            return _invalid("only a stop that has not been triggered has a stop_price to change")
+        if stop_price <= 0:
+            return _invalid("stop_price must be above zero")
+    if tip != NONE:
+        if order.price == NONE or order.time_in_force in (IOC, FOK):
+            return _invalid("display_quantity needs an order with a price that may rest: time_in_force gtc, day or gtd")
+        if tip == BELOW_ZERO:
+            return _invalid("display_quantity must not be negative; zero shows the whole order")
+    if expire_time != NONE and order.time_in_force != GTD:
+        return _invalid("only an order with time_in_force gtd has an expire_time")
+    return None
+
+
+def _tip_too_small(display_quantity: int, quantity: int, *, named: bool) -> Refusal | None:
+    """A quantity that is lowered below the tip, which the command does not name, is all shown from then on."""
+    if named and display_quantity >= quantity:
+        return _invalid("display_quantity must be less than the quantity; 0 in a replace shows the whole order")
+    return _TOO_MANY_TIPS if quantity > MOST_TIPS * display_quantity else None

@@ -1,0 +1,1 @@
+"""Puts a node or a shard gateway together, and runs it."""

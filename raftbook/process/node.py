@@ -1,0 +1,268 @@
+"""One node as a process: opens its files, joins its peers, serves HTTP, and leaves in order on SIGTERM."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import random
+import resource
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.config.checks import check_founding_admin
+from raftbook.config.cluster import Config
+from raftbook.errors import CertificateError, ConfigError, RaftbookError
+from raftbook.listening import ListenAddress
+from raftbook.logs import configure_logs, traceback_of
+from raftbook.maintenance.joining import authority_of
+from raftbook.member.storage_folder import StorageFolder
+from raftbook.node.event_log import log_assets
+from raftbook.node.garbage_collector import tune_garbage_collector, without_looks
+from raftbook.node.service import NodeService
+from raftbook.offline.node_folder import refuse_backup
+from raftbook.replication.network.transport import TcpPeerTransport, TlsContexts
+from raftbook.security.tls import NodeTls
+from raftbook.server.server import DRAIN_S, LISTEN_BACKLOG, HttpServer
+
+_log = get_logger()
+
+EXIT_DONE: Final = 0
+EXIT_REFUSED: Final = 1
+EXIT_HALTED: Final = 70
+"""The node found itself unable to keep its promise, and stopped at once (EX_SOFTWARE of sysexits.h)."""
+
+HAND_OVER_S: Final = 2.0
+"""On the way out: for another leader, while clients are served as ever."""
+
+EXPIRES_SOON: Final = timedelta(days=30)
+
+MAX_DESCRIPTORS: Final = 65_536
+MACOS_DESCRIPTORS: Final = 10_240
+"""What macOS always allows; more is up to its kernel's own limit."""
+
+UNTIL_INTERVAL_S: Final = 0.05
+
+SWITCH_INTERVAL_S: Final = 0.0005
+"""The log writer's thread must get the interpreter back quickly when its sync is done."""
+
+
+def run(
+    config: Config,
+    node_id: str,
+    data_dir: Path | None,
+    *,
+    until: Callable[[NodeService], bool] | None = None,
+    stays: bool = False,
+) -> int:
+    """Run a node until it is told to stop, or `until` says that it may leave; returns the exit code of the process.
+
+    `until` is asked every so often, on the node's loop. With `stays`, the node then runs on, and `until` is not asked
+    any more. Raises a RaftbookError if the node cannot start.
+    """
+    require_assertions()
+    configure_logs(node_id, os.environ)
+    node = config.node(node_id)
+    refuse_backup(config.node_folder(node_id, data_dir))
+    check_founding_admin(config, node_id)
+    tls = _load_tls(config, node_id)
+    raise_descriptor_limit()
+    with contextlib.ExitStack() as opened:
+        # Before the folder, which a node that cannot listen must leave as it is.
+        api_listener = opened.enter_context(ListenAddress.for_clients(node_id, node.api).bind())
+        peer_listener = opened.enter_context(ListenAddress.for_peers(node_id, node.peer).bind())
+        tune_garbage_collector()
+        with without_looks():
+            folder = StorageFolder.open(
+                config.node_folder(node_id, data_dir), config.cluster.name, node_id, config.cluster.durability.value
+            )
+        opened.callback(folder.close)
+        runner = opened.enter_context(asyncio.Runner(loop_factory=new_event_loop))
+        return runner.run(_serve(config, node_id, folder, tls, api_listener, peer_listener, until, stays=stays))
+
+
+def require_assertions() -> None:
+    """A node's assertions stop it before it puts a wrong entry into its log or its state."""
+    if not __debug__:
+        raise ConfigError(
+            "Python runs without assertions, which a node needs to protect its log; start it without -O and "
+            "with PYTHONOPTIMIZE unset"
+        )
+
+
+def _load_tls(config: Config, node_id: str) -> NodeTls | None:
+    """CertificateError where a file is missing or unfit."""
+    security = config.security
+    files = security.tls_files(node_id)
+    if files is None:
+        return None
+    if security.ca_key_file is not None:
+        authority_of(security)  # Its faults are told now, and not when a machine wants to join.
+    tls = NodeTls.load(
+        files,
+        node_id,
+        hosts=[config.node(node_id).api.host],
+        require_client_certificates=security.require_client_certificates,
+        now=datetime.now(UTC),
+    )
+    _log_expiry(tls)
+    return tls
+
+
+def _reload_tls(tls: NodeTls) -> None:
+    """Renewed certificates, from the next handshakes on; what is unfit is told, and the old ones stay in use."""
+    try:
+        tls.reload(now=datetime.now(UTC))
+    except CertificateError as error:
+        _log.error("certificates not reloaded", code=error.code, error=str(error))
+    else:
+        _log.info("certificates reloaded", expires=f"{tls.expires_at:%Y-%m-%d}")
+        _log_expiry(tls)
+
+
+def _log_expiry(tls: NodeTls) -> None:
+    if tls.expires_at - datetime.now(UTC) < EXPIRES_SOON:
+        _log.warning(
+            "the certificate expires soon",
+            expires=f"{tls.expires_at:%Y-%m-%d}",
+            fix="run `raftbook certs renew ID`, then send SIGHUP to the node",
+        )
+
+
+def raise_descriptor_limit() -> None:
+    """To what the administrator allows: shells start processes with far fewer, for the sake of select()."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    failure: Exception | None = None
+    for most in (MAX_DESCRIPTORS, MACOS_DESCRIPTORS):
+        wanted = most if hard == resource.RLIM_INFINITY else min(hard, most)
+        # "Unlimited" is too many: a forked child closes every one up to the limit.
+        if soft != resource.RLIM_INFINITY and soft >= wanted:
+            return
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        except (ValueError, OSError) as error:
+            failure = error
+        else:
+            return
+    _log.warning("the limit of open files could not be raised", limit=soft, error=str(failure))
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """The loop of uvloop where it is installed, asyncio's own elsewhere."""
+    try:
+        import uvloop  # noqa: PLC0415 (not on every platform)
+    except ImportError:
+        return asyncio.new_event_loop()
+    return uvloop.new_event_loop()
+
+
+def halt(error: BaseException) -> None:
+    """End the process now: nothing that it would still say could be trusted. What was promised is on disk."""
+    code = error.code if isinstance(error, RaftbookError) else "bug"
+    _log.critical("node halts", code=code, error=f"{type(error).__name__}: {error}")
+    if not isinstance(error, RaftbookError):
+        sys.stderr.write(traceback_of(error))
+    sys.stderr.flush()
+    os._exit(EXIT_HALTED)
+
+
+def _halt_on_unhandled(_loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
+    error = context.get("exception")
+    # A listener that could not accept (out of descriptors) goes on later; everything else is a bug of the node.
+    is_of_socket = isinstance(error, OSError) and "socket" in context
+    if isinstance(error, Exception) and not is_of_socket:
+        halt(error)
+    _log.error("event loop", **{key: str(value) for key, value in context.items()})
+
+
+async def _serve(
+    config: Config,
+    node_id: str,
+    folder: StorageFolder,
+    tls: NodeTls | None,
+    api_listener: socket.socket,
+    peer_listener: socket.socket,
+    until: Callable[[NodeService], bool] | None,
+    *,
+    stays: bool,
+) -> int:
+    loop = asyncio.get_running_loop()
+    loop.set_exception_handler(_halt_on_unhandled)
+    node = config.node(node_id)
+    try:
+        api_listener.listen(LISTEN_BACKLOG)
+    except OSError as error:
+        raise ListenAddress.for_clients(node_id, node.api).failure(error) from error
+    service = NodeService(config, node_id, folder, on_failure=halt, random_source=random.SystemRandom())
+    transport = TcpPeerTransport(
+        node_id=node_id,
+        cluster=config.cluster.name,
+        start=folder.start,
+        listen_address=node.peer,
+        peers={other.id: other.peer for other in config.founders if other.id != node_id},
+        fresh=service.is_fresh,
+        notice=service.notice,
+        on_connected=service.on_connected,
+        on_disconnected=service.on_disconnected,
+        on_message=service.on_message,
+        tls=TlsContexts(tls.accepting_peers, tls.dialling_peers) if tls is not None else None,
+        listener=peer_listener,
+        feature_level=lambda: service.feature_level,
+    )
+    with without_looks():
+        # It builds the feed of every order that rests.
+        service.attach(transport)
+    # Before the node joins its peers, whom it would keep waiting.
+    server = HttpServer(service, tls=tls.for_clients if tls is not None else None)
+    await transport.start()
+    service.start()
+    stop = asyncio.Event()
+    for stop_signal in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(stop_signal, stop.set)
+    if tls is not None:
+        loop.add_signal_handler(signal.SIGHUP, _reload_tls, tls)
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
+    serving = asyncio.create_task(server.serve(sockets=[api_listener]), name="http")
+    _log.info(
+        "node started",
+        cluster=config.cluster.name,
+        cluster_id=service.cluster_id,
+        peer_address=node.peer_address,
+        api_address=node.api_address,
+        page=f"{config.url(node_id)}/",
+        tls=tls is not None,
+        applied_index=service.state.index,
+        origin=folder.origin,
+    )
+    log_assets(config.assets)
+    stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")
+    await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
+    _log.info("node drains")
+    await service.hand_over(timeout_s=HAND_OVER_S)
+    server.should_exit = True
+    await serving
+    await service.settle(timeout_s=DRAIN_S)
+    await service.stop()
+    await transport.stop()
+    if not stopping.cancel():
+        stopping.result()  # Raises what `until` raised, if it did.
+    _log.info("node stopped", applied_index=service.state.index)
+    return EXIT_DONE
+
+
+async def _wait_for_end(
+    stop: asyncio.Event, service: NodeService, until: Callable[[NodeService], bool] | None, *, stays: bool
+) -> None:
+    """Returns when a signal has set `stop` or, unless it `stays`, when `until` is met."""
+    while not stop.is_set() and (until is None or not until(service)):
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(stop.wait(), None if until is None else UNTIL_INTERVAL_S)
+    if stays:
+        await stop.wait()

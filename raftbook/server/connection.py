@@ -1,0 +1,137 @@
+"""What the HTTP and the WebSocket connections of a server have in common."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections.abc import Callable, Coroutine, Iterable
+from email.utils import formatdate
+from functools import lru_cache
+from http import HTTPStatus
+from typing import Final
+
+from starlette.types import ASGIApp
+
+from raftbook.config.cluster import LimitsConfig
+from raftbook.errors import ProblemError
+from raftbook.server.formats.problems import problem_response
+from raftbook.server.quota import Share
+
+_CONTROL_CHARACTERS: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
+
+
+@lru_cache(maxsize=1)
+def _date(unix_time_s: int) -> bytes:
+    return formatdate(unix_time_s, usegmt=True).encode()
+
+
+def answer_head(status: int, fields: Iterable[tuple[bytes, bytes]], *, is_last: bool) -> bytes:
+    """The status line and the fields of an answer; the last one on a connection says so."""
+    lines = [
+        f"HTTP/1.1 {status} {HTTPStatus(status).phrase}".encode(),
+        b"date: " + _date(int(time.time())),
+        *(name + b": " + value for name, value in fields),
+    ]
+    assert not any(map(_CONTROL_CHARACTERS.search, lines)), "a field must not end early, or begin another one"
+    if is_last:
+        lines.append(b"connection: close")
+    return b"\r\n".join([*lines, b"", b""])
+
+
+def last_answer(problem: ProblemError, *, has_body: bool = True) -> bytes:
+    """A whole answer, after which the connection is closed."""
+    response = problem_response(problem)
+    return answer_head(problem.status, response.raw_headers, is_last=True) + (bytes(response.body) if has_body else b"")
+
+
+class ServerState:
+    """What all connections of one server share."""
+
+    def __init__(self, app: ASGIApp, limits: LimitsConfig) -> None:
+        self.app = app
+        self.limits = limits
+        self.connections: set[ClientConnection] = set()
+        self.tasks: set[asyncio.Task[None]] = set()
+
+    def run(self, work: Coroutine[None, None, None]) -> None:
+        """Start a task, and hold it until it is done: the event loop does not."""
+        task = asyncio.get_running_loop().create_task(work)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+
+
+class ClientConnection(asyncio.Protocol):
+    """`bodies` counts what the connection holds for its client; `on_closed` is called once, when it is gone."""
+
+    transport: asyncio.Transport
+    client: tuple[str, int] | None = None
+    """Address and port of the other end."""
+    server: tuple[str, int] | None = None
+    """Address and port of this end."""
+    is_encrypted = False
+    is_made = False
+    is_leaving = False
+
+    def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
+        self.state = state
+        self.limits = state.limits
+        self.bodies = bodies
+        self.on_closed = on_closed
+        self.loop = asyncio.get_running_loop()
+        self.writable = asyncio.Event()
+        """Set while little waits to be written, and once the connection is gone."""
+        self.writable.set()
+        self._unwritten_bytes = 0
+        self._unwritten_since = 0.0
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # Of a stream it is one.
+        self.transport = transport
+        self.is_made = True
+        self.client = _address(transport.get_extra_info("peername"))
+        self.server = _address(transport.get_extra_info("sockname"))
+        self.is_encrypted = transport.get_extra_info("sslcontext") is not None
+        self.state.connections.add(self)
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 (why does not matter)
+        self.state.connections.discard(self)
+        self.writable.set()
+        self.bodies.release_all()
+        self.on_closed()
+
+    def pause_writing(self) -> None:
+        self.writable.clear()
+
+    def resume_writing(self) -> None:
+        self.writable.set()
+
+    @property
+    def buffered_bytes(self) -> int:
+        """What was written and the system has not taken yet."""
+        try:
+            return self.transport.get_write_buffer_size()
+        except AttributeError:  # asyncio's TLS transport raises it once the connection is gone.
+            return 0
+
+    def close_if_overdue(self) -> None:
+        """The server calls this every so often. It cuts the connection if the client takes nothing for too long."""
+        unwritten_bytes, now_s = self.buffered_bytes, self.loop.time()
+        if not unwritten_bytes or unwritten_bytes != self._unwritten_bytes:
+            self._unwritten_bytes, self._unwritten_since = unwritten_bytes, now_s
+        elif now_s - self._unwritten_since >= self.limits.write_timeout_s:
+            self.transport.abort()
+
+    def leave(self) -> None:
+        """The server shuts down: tell the client, and finish what it has asked for."""
+        raise NotImplementedError
+
+    def close_if_quiet(self) -> None:
+        """Close the connection if the client waits for nothing. The server calls this while it shuts down."""
+        raise NotImplementedError
+
+    def close_soon(self) -> None:
+        """Tell the client that it is not waited for. An HTTP request that is under way goes on for a while."""
+
+
+def _address(address: object) -> tuple[str, int] | None:
+    return (str(address[0]), int(address[1])) if isinstance(address, tuple) else None

@@ -1,0 +1,379 @@
+"""One WebSocket connection of a node, on the I/O-free protocol of `websockets`, with a shorter way for the many.
+
+The application finds this object in its scope, under `extensions`, as FRAMES_EXTENSION. It writes whole frames to it:
+those of a server are not masked, so the same bytes do for all subscribers, and nothing is copied or encoded here.
+
+What a client can do with frames that the application never sees is bounded here:
+
+| bound | at the bound |
+|---|---|
+| SLICE_BYTES of what came, in one turn of the loop | the rest waits for the next turn, and nothing more is read |
+| MAX_CONTROL_FRAMES_PER_S: pings and pongs | closed (1008) |
+| MAX_TINY_FRAGMENTS_PER_S, in the middle of messages | closed (1008) |
+| MAX_FRAGMENTS of a message | closed (1009) |
+| the share of `max_held_body_bytes`, of what is not a whole message yet | closed (1013) |
+| MAX_PONG_BACKLOG_BYTES that wait to be written when a ping comes | cut |
+| PING_INTERVAL_S without a word, and PONG_TIMEOUT_S after a ping | closed (1011) |
+| `write_timeout_s`, in which a client takes nothing | cut |
+| whatever makes the library raise | cut, and logged |
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Sequence
+from http import HTTPStatus
+from typing import Final
+
+from starlette.types import Message, Scope
+from structlog import get_logger
+from websockets.frames import Frame, Opcode
+from websockets.http11 import Request, Response
+from websockets.protocol import SEND_EOF
+from websockets.server import ServerProtocol
+
+from raftbook.errors import ProblemError
+from raftbook.server.client_frames import frame_bytes, read_plain_frames
+from raftbook.server.connection import ClientConnection, ServerState, answer_head, last_answer
+from raftbook.server.quota import Share
+from raftbook.server.request_head import RequestHead
+
+_log = get_logger()
+
+FRAMES_EXTENSION: Final = "raftbook.frames"
+
+MAX_FRAME_BYTES: Final = 64 << 10
+"""Of a client's message; a larger one closes the connection (1009)."""
+MAX_WHOLE_FRAME_BYTES: Final = MAX_FRAME_BYTES + 14
+"""With the longest header. Of a longer frame the library gets the beginning, and refuses it."""
+PING_INTERVAL_S: Final = 20.0
+PONG_TIMEOUT_S: Final = 20.0
+CLOSE_TIMEOUT_S: Final = 10.0
+"""For the client to take what it was sent and the close frame; then the connection is cut."""
+LEAVING_CLOSE_TIMEOUT_S: Final = 1.0
+"""The same when the node shuts down: it does not wait for clients that do not read."""
+GOING_AWAY: Final = 1001
+INVALID_TEXT: Final = 1007
+POLICY_VIOLATION: Final = 1008
+MESSAGE_TOO_BIG: Final = 1009
+INTERNAL_ERROR: Final = 1011
+TRY_AGAIN_LATER: Final = 1013
+
+SLICE_BYTES: Final = 8 << 10
+"""The smallest frames are of six bytes, and cost the loop some 15 ms by then."""
+MAX_CONTROL_FRAMES_PER_S: Final = 200
+TINY_FRAGMENT_BYTES: Final = 16
+MAX_TINY_FRAGMENTS_PER_S: Final = 5_000
+"""Other fragments are not counted: they cost no more than small messages. Many libraries begin or end a message with an
+empty fragment, so those two are not counted either."""
+MAX_FRAGMENTS: Final = 256
+MAX_PONG_BACKLOG_BYTES: Final = 1 << 20
+
+DISCONNECT: Final = {"type": "websocket.disconnect", "code": 1005}
+
+
+class NodeWebSocketProtocol(ClientConnection):
+    """A FrameSocket of the gateway (see desk/feeds/outlet.py)."""
+
+    on_leave: Callable[[], None] | None = None
+    """Set by the application: tell the client that the node leaves."""
+    is_busy: Callable[[], bool] | None = None
+    """Set by the application: answers are due on this connection."""
+    take_texts: Callable[[Sequence[bytes]], int] | None = None
+    """Set by the application: takes so many of these text messages at once; what follows waits for its turn."""
+
+    def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
+        super().__init__(state, bodies, on_closed)
+        self._library = ServerProtocol(max_size=MAX_FRAME_BYTES)
+        self._is_open = False
+        self._messages: asyncio.Queue[Message] = asyncio.Queue()
+        """For the application. While it has not taken all, nothing more is read."""
+        self._untaken = b""
+        """What came and waits: for a turn of the loop, for the application, or for the end of its frame."""
+        self._is_paused = False
+        self._fragments: list[bytes] = []
+        self._is_text = False
+        """Whether the message of the fragments is text."""
+        self._heard_at = self.loop.time()
+        self._pinged_at: float | None = None
+        self._cut_at: float | None = None
+        self._counts: Counter[str] = Counter()
+        """Frames in this second, by their kind."""
+        self._counted_since = 0.0
+
+    # The handshake.
+
+    def open(self, head: RequestHead, scope: Scope) -> None:
+        """Take over a connection on which this request for a WebSocket came."""
+        self._library.receive_data(head.to_bytes())
+        requests = self._library.events_received()
+        if not requests:
+            # One parser took the header, the other one did not: it has too many fields, or one that is too long.
+            detail = "the header of the WebSocket request is not valid; send fewer and shorter fields, and no body"
+            self.transport.write(last_answer(ProblemError(400, "malformed_request", detail)))
+            self.transport.close()
+            return
+        assert isinstance(requests[0], Request)
+        response = self._library.accept(requests[0])
+        if response.status_code != 101:
+            self._library.send_response(response)
+            self._write_of_library()
+            return
+        # A client waits for the answer before it sends anything else.
+        self._pause()
+        self._messages.put_nowait({"type": "websocket.connect"})
+        websocket_scope = {
+            **scope,
+            "type": "websocket",
+            "scheme": "wss" if self.is_encrypted else "ws",
+            "subprotocols": [],
+            "extensions": {FRAMES_EXTENSION: self, "websocket.http.response": {}},
+        }
+        _log.info("websocket asked for", client=self.client, target=head.target.decode("ascii"))
+        self.state.run(self._run(websocket_scope, response))
+
+    async def _run(self, scope: Scope, response: Response) -> None:
+        """Have the application accept the connection with `response`, or refuse it, and serve it to its end."""
+        refusal: Message = {"status": HTTPStatus.FORBIDDEN, "headers": [(b"content-length", b"0")]}
+
+        async def send(message: Message) -> None:
+            nonlocal refusal
+            assert not self._is_open, "the application writes and closes by its FrameSocket"
+            if self.transport.is_closing():
+                return
+            if message["type"] == "websocket.accept":
+                for name, value in message["headers"]:
+                    response.headers[name.decode("latin-1")] = value.decode("latin-1")
+                self._library.send_response(response)
+                self._write_of_library()
+                self._is_open = True
+            elif message["type"] == "websocket.http.response.start":
+                refusal = message
+            else:  # The body of the refusal, or `websocket.close`, which is a refusal without words.
+                head = answer_head(refusal["status"], refusal["headers"], is_last=True)
+                self.transport.write(head + message.get("body", b""))
+                self.transport.close()
+
+        try:
+            await self.state.app(scope, self._receive, send)
+        except Exception:  # noqa: BLE001 (it ends this connection and no other)
+            _log.exception("websocket failed", path=scope["path"][:200])
+        finally:
+            if self._cut_at is None:
+                self.transport.close()
+
+    async def _receive(self) -> Message:
+        message = await self._messages.get()
+        if self._is_paused and self._messages.empty():
+            # Not at once: the application is to see this message before it is offered the next ones.
+            self.loop.call_soon(self._read_on)
+        return message
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        self._messages.put_nowait(DISCONNECT)
+        # The library and its parser refer to each other, and a node's garbage collector would not find them.
+        vars(self._library).clear()
+
+    # What came.
+
+    def data_received(self, data: bytes) -> None:
+        self._heard_at, self._pinged_at = self.loop.time(), None
+        self._untaken += data
+        if not self._is_paused:
+            self._take()
+
+    def _pause(self) -> None:
+        self._is_paused = True
+        if not self.transport.is_closing():
+            self.transport.pause_reading()
+
+    def _read_on(self) -> None:
+        """Take what waits, and read more unless there is too much of it."""
+        if self.transport.is_closing() or (self._is_open and not self._messages.empty()):
+            return
+        self._is_paused = False
+        self._take()
+        if not (self._is_paused or self.transport.is_closing()):
+            self.transport.resume_reading()
+
+    def _take(self) -> None:
+        """As much of what came as a turn of the loop has time for: SLICE_BYTES, or one frame that is larger."""
+        came = data = self._untaken
+        if len(came) > SLICE_BYTES:
+            data = came[: max(SLICE_BYTES, min(frame_bytes(came, 0) or 0, MAX_WHOLE_FRAME_BYTES))]
+        try:
+            taken_bytes = self._take_frames(data)
+        except Exception as error:  # noqa: BLE001 (no bytes of a client may raise what reaches the loop and halts the node)
+            _log.warning("websocket cut", client=self.client, error=f"{type(error).__name__}: {error}")
+            self.transport.abort()
+        if self.transport.is_closing():
+            self._untaken = b""
+            return
+        self._untaken = came[taken_bytes:]
+        self._count_unfinished()
+        if self._is_open and not self._messages.empty():
+            self._pause()
+        elif len(data) < len(came):
+            self._pause()
+            self.loop.call_soon(self._read_on)
+
+    def _take_frames(self, data: bytes) -> int:
+        """Take all frames that are whole, and return how many bytes they have.
+
+        The application takes plain text frames at once, where it can; the library gets all others, one by one. For a
+        queue, a task and a parser between would be most of what an order costs here.
+        """
+        at = 0
+        while at < len(data) and not self.transport.is_closing():
+            if self._may_take_at_once:
+                assert self.take_texts is not None
+                plain = read_plain_frames(data, at)
+                if plain.payloads and (taken := self.take_texts(plain.payloads)):
+                    at = plain.ends[taken - 1]
+                    continue
+            size = frame_bytes(data, at)
+            if size is None or (at + size > len(data) and size <= MAX_WHOLE_FRAME_BYTES):
+                break
+            self._library.receive_data(data[at : at + size])
+            at += size
+            for event in self._library.events_received():
+                assert isinstance(event, Frame)
+                self._take_frame(event)
+            self._write_of_library()
+        return at
+
+    @property
+    def _may_take_at_once(self) -> bool:
+        """Nothing waits before what comes now, not even the beginning of its message."""
+        return (
+            self.take_texts is not None
+            and self._messages.empty()
+            and not self._fragments
+            and self.writable.is_set()
+            and self.is_open
+        )
+
+    def _take_frame(self, frame: Frame) -> None:
+        """One that the library has found right, and answered if it is a ping or a close frame."""
+        if not self._is_open or frame.opcode is Opcode.CLOSE:
+            return
+        if frame.opcode is Opcode.PING and self.buffered_bytes > MAX_PONG_BACKLOG_BYTES:
+            self.transport.abort()
+        if frame.opcode in (Opcode.PING, Opcode.PONG):
+            self._count("pings and pongs", MAX_CONTROL_FRAMES_PER_S)
+            return
+        if frame.opcode is not Opcode.CONT:
+            self._is_text = frame.opcode is Opcode.TEXT
+        elif not frame.fin and len(frame.data) < TINY_FRAGMENT_BYTES:
+            self._count(f"fragments of less than {TINY_FRAGMENT_BYTES} bytes", MAX_TINY_FRAGMENTS_PER_S)
+        self._fragments.append(bytes(frame.data))
+        if frame.fin:
+            message, self._fragments = b"".join(self._fragments), []
+            self._take_message(message)
+        elif len(self._fragments) > MAX_FRAGMENTS:
+            self._fragments = []
+            self.end(MESSAGE_TOO_BIG, f"a message of more than {MAX_FRAGMENTS} fragments")
+
+    def _take_message(self, message: bytes) -> None:
+        if not self._is_text:
+            self._messages.put_nowait({"type": "websocket.receive", "bytes": message})
+        elif not (self._may_take_at_once and message.isascii() and self.take_texts and self.take_texts([message])):
+            try:
+                self._messages.put_nowait({"type": "websocket.receive", "text": message.decode()})
+            except UnicodeDecodeError:
+                self._library.fail(INVALID_TEXT, "a text message must be valid UTF-8")
+
+    def _count(self, kind: str, most_per_s: int) -> None:
+        now_s = self.loop.time()
+        if now_s - self._counted_since >= 1:
+            self._counts, self._counted_since = Counter(), now_s
+        self._counts[kind] += 1
+        if self._counts[kind] > most_per_s:
+            self.end(POLICY_VIOLATION, f"more than {most_per_s} {kind} in a second")
+
+    def _count_unfinished(self) -> None:
+        """End the connection if all connections together hold too much that is not a whole message yet."""
+        more_bytes = sum(map(len, self._fragments)) + len(self._untaken) - self.bodies.held
+        if more_bytes < 0:
+            self.bodies.release(-more_bytes)
+        elif more_bytes and self.bodies.take(more_bytes) is not None:
+            self.end(TRY_AGAIN_LATER, "too many bytes of incomplete messages are in progress; try again later")
+            self.transport.close()
+
+    def _write_of_library(self) -> None:
+        """What the library answers. After its last word the server closes the connection (RFC 6455, section 7.1.1)."""
+        answers = self._library.data_to_send()
+        if answers and not self.transport.is_closing():
+            self.transport.write(b"".join(answers))
+            if SEND_EOF in answers:
+                self._is_open = False
+                self._messages.put_nowait(DISCONNECT)
+                self.transport.close()
+
+    # What the application uses.
+
+    @property
+    def is_open(self) -> bool:
+        return self._is_open and not self.transport.is_closing()
+
+    def write_frames(self, frames: bytes) -> None:
+        """Whole frames, one or many. A connection that is closing or closed takes none."""
+        if self.is_open:
+            self.transport.write(frames)
+
+    async def drained(self) -> None:
+        """Returns when little is buffered, or the connection is gone."""
+        await self.writable.wait()
+
+    def end(self, code: int, reason: str) -> None:
+        """Send the close frame after all that was written, and cut the connection when that takes too long."""
+        if not self.is_open:
+            return
+        self._library.send_close(code, reason)
+        self._write_of_library()
+        self._is_open = False
+        self._messages.put_nowait(DISCONNECT)
+        # Whoever waits until the client has read something need not wait any more.
+        self.writable.set()
+        # The client's own close frame is to be read.
+        self.loop.call_soon(self._read_on)
+        self._cut_at = self.loop.time() + (LEAVING_CLOSE_TIMEOUT_S if self.is_leaving else CLOSE_TIMEOUT_S)
+
+    # What the server calls.
+
+    def close_if_overdue(self) -> None:
+        super().close_if_overdue()
+        now_s = self.loop.time()
+        if self._cut_at is not None:
+            if now_s >= self._cut_at:
+                self.transport.abort()
+        elif self._is_paused:
+            self._heard_at = now_s  # It may have said more than was read.
+        elif self._pinged_at is not None:
+            if now_s - self._pinged_at >= PONG_TIMEOUT_S:
+                self.end(INTERNAL_ERROR, f"no answer to a ping within {PONG_TIMEOUT_S:g} s")
+        elif self.is_open and now_s - self._heard_at >= PING_INTERVAL_S:
+            self._library.send_ping(b"")
+            self._write_of_library()
+            self._pinged_at = now_s
+
+    def leave(self) -> None:
+        self.is_leaving = True
+        if self.on_leave is not None:
+            self.on_leave()
+
+    def close_if_quiet(self) -> None:
+        if not self.is_leaving:
+            self.leave()  # It came while the server was leaving already.
+        # A client that does not read its answers is not waited for.
+        has_asked = self.writable.is_set() and self._is_paused
+        if not has_asked and (self.is_busy is None or not self.is_busy()):
+            self.end(GOING_AWAY, "the node is shutting down")
+
+    def close_soon(self) -> None:
+        if not self.is_open:
+            self.transport.abort()
+        self.end(GOING_AWAY, "the node is shutting down")
+        self.transport.close()
