@@ -1,4 +1,4 @@
-"""The application behind the console script `raftbook`. commands.py says which commands it has."""
+"""The application behind the console script `raftbook`. root_group.py says which commands it has."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from cli.commands import RootGroup
+from cli.root_group import RootGroup
 
 # Keep httpx from loading its command line, with rich and pygments. That takes longer than to submit an order.
 sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]  # None: there is no such module.

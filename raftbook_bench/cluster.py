@@ -12,9 +12,9 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 
-from cli.errors import WrongUsageError
-from cli.local_cluster import free_ports
+from cli.display.errors import WrongUsageError
 from raftbook.simulation.workload import OrderFlow
+from raftbook.trial.local_cluster import free_ports
 from raftbook.vocabulary import encode_command
 from raftbook_bench.load import Load, Result, run_load
 from raftbook_bench.measurement import SEED, Bench, BenchmarkFailedError, Measurement, milliseconds, percentiles

@@ -14,9 +14,8 @@ from typing import Any, Final
 
 from sortedcontainers import SortedDict
 
-from cli.errors import tell
-from cli.local_cluster import PROJECT_FOLDER
-from cli.order_file import read_commands
+from cli.display.errors import tell
+from cli.files.order_file import read_commands
 from raftbook.engine import (
     AddInstrument,
     Command,
@@ -32,6 +31,7 @@ from raftbook.engine import (
 from raftbook.node.garbage_collector import tune_garbage_collector
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
+from raftbook.trial.local_cluster import PROJECT_FOLDER
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook_bench.measurement import BATCH, SEED, Bench, Measurement, cancel, limit, market, resting_orders
 

@@ -15,13 +15,13 @@ from typing import Any, Final, NamedTuple
 
 from cli.demo.log_check import check_logs, read_log
 from cli.demo.traders import Ledger
-from cli.local_cluster import LocalCluster
 from raftbook.client import RaftbookClient
 from raftbook.engine import Command
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.node.garbage_collector import tune_garbage_collector
 from raftbook.offline import StoredNode
 from raftbook.simulation.workload import OrderFlow
+from raftbook.trial.local_cluster import LocalCluster
 from raftbook_bench.measurement import (
     SEED,
     SYMBOL,

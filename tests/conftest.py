@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from cli import local_cluster
 from raftbook.engine import is_compiled
+from raftbook.trial import local_cluster
 from tests.support.effort import IS_LONG, tries
 from tests.support.prepared_processes import prepare_histories
 from tests.tiers import tier_of

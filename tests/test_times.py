@@ -6,7 +6,7 @@ from datetime import UTC, date, datetime
 
 import pytest
 
-from cli import options
+from cli.common import options
 from raftbook.client.arguments import as_document, times
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.typed.iso_times import parse_bound

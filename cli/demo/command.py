@@ -11,10 +11,10 @@ from typing import Final
 
 import typer
 
-from cli import options
-from cli.access import DEFAULT_URL
-from cli.errors import ExitCode, WrongUsageError, tell
-from cli.output import OutputFormat, print_json, print_result, wants_table
+from cli.common import options
+from cli.common.access import DEFAULT_URL
+from cli.display.errors import ExitCode, WrongUsageError, tell
+from cli.display.output import OutputFormat, print_json, print_result, wants_table
 
 app = typer.Typer()
 
@@ -63,7 +63,7 @@ def demo(
 
     from cli.demo.scenario import Plan, run_scenario
     from cli.demo.view import closing_json, closing_table, progress_view
-    from cli.local_cluster import run_until_ended
+    from raftbook.trial.local_cluster import run_until_ended
 
     file = Path(data) if data is not None else None
     if seconds is None:  # Recorded order flow is replayed to its end.
@@ -82,7 +82,7 @@ def demo(
 def _keep_open(kill_every_s: float | None, seed: int, rate: int, output: OutputFormat | None) -> None:
     from cli.demo.scenario import run_open_market
     from cli.demo.view import progress_view
-    from cli.local_cluster import run_until_ended
+    from raftbook.trial.local_cluster import run_until_ended
 
     def announce(pages: Mapping[str, str]) -> None:
         if not wants_table(output):

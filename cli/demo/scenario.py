@@ -18,11 +18,11 @@ import httpx
 
 from cli.demo.log_check import LogCheck, check_logs, read_log
 from cli.demo.traders import BATCH, Ledger, Trader
-from cli.local_cluster import ACME, LocalCluster, are_free
-from cli.order_file import read_commands
+from cli.files.order_file import read_commands
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import LimitsConfig
 from raftbook.simulation.workload import OrderFlow
+from raftbook.trial.local_cluster import ACME, LocalCluster, are_free
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Command, Deposit, NewOrder
 from raftbook.vocabulary.types import Number
 

@@ -12,10 +12,10 @@ from rich.console import Group
 from rich.live import Live
 from rich.text import Text
 
-from cli.errors import tell
-from cli.output import error_console
-from cli.render import ladder, short_digest
-from cli.tables import Cell, Column, FittingTable, Json, facts
+from cli.display.errors import tell
+from cli.display.output import error_console
+from cli.display.render import ladder, short_digest
+from cli.display.tables import Cell, Column, FittingTable, Json, facts
 
 if TYPE_CHECKING:
     from rich.table import Table

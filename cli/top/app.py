@@ -15,9 +15,9 @@ from textual.screen import ModalScreen, Screen
 from textual.widget import Widget
 from textual.widgets import DataTable, Footer, Sparkline, Static
 
-from cli.cluster import advice
-from cli.live_book import FRAME_INTERVAL_S, LiveLadder, live_ladder, node_names
-from cli.tables import (
+from cli.commands.operating.cluster import advice
+from cli.display.live_book import FRAME_INTERVAL_S, LiveLadder, live_ladder, node_names
+from cli.display.tables import (
     ASK_STYLE,
     BID_STYLE,
     DIM_STYLE,

@@ -6,9 +6,9 @@ from typing import Final
 
 import typer
 
-from cli import options
-from cli.access import Access, open_client, talk
-from cli.output import print_json, wants_table
+from cli.common import options
+from cli.common.access import Access, open_client, talk
+from cli.display.output import print_json, wants_table
 
 app = typer.Typer()
 

@@ -28,15 +28,15 @@ from raftbook.errors import LogConflictError, RaftbookError, StateDivergedError
 from raftbook.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.replication.membership import is_majority
 from raftbook.replication.network.messages import Message, VoteReply
-from raftbook.simulation.invariants import Invariants
-from raftbook.simulation.network import IDLE_TIMEOUT_S
-from raftbook.simulation.replay import require
+from raftbook.simulation.world.invariants import Invariants
+from raftbook.simulation.world.network import IDLE_TIMEOUT_S
+from raftbook.simulation.world.replay import require
 from raftbook.vocabulary.execution import EntryResult
 
 if TYPE_CHECKING:
-    from raftbook.simulation.cluster import SimulatedCluster
-    from raftbook.simulation.disk import SimulatedDisk
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.cluster import SimulatedCluster
+    from raftbook.simulation.world.disk import SimulatedDisk
+    from raftbook.simulation.world.node import SimulatedNode
 
 WRITTEN_DOWN_S: Final = 1.0
 """A node has written down what it knew to be committed so long ago."""

@@ -17,10 +17,10 @@ from raftbook.replication.network.binding import ID_LEVEL, new_cluster_id
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation.accident_checks import AccidentChecks
 from raftbook.simulation.clients import hand_in
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.faults import add_node
 from raftbook.simulation.life import DEFAULT_STEPS, NEVER, Outcome
-from raftbook.simulation.node import CLUSTER_NAME, SimulatedNode
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.node import CLUSTER_NAME, SimulatedNode
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import Command, RaiseLevel, RemoveNode, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL

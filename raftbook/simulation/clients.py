@@ -15,9 +15,9 @@ from itertools import islice
 from typing import Final
 
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
-from raftbook.simulation.cluster import SimulatedCluster
-from raftbook.simulation.node import SimulatedNode
 from raftbook.simulation.workload import OrderFlow
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.node import SimulatedNode
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddAsset, AddInstrument, CancelAll, Command, NewOrder, Tick
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import Number

@@ -18,8 +18,8 @@ from raftbook.replication.membership import is_majority
 from raftbook.replication.storage.log_records import SegmentReader
 from raftbook.replication.storage.log_segments import is_segment_name
 from raftbook.simulation.clients import flood, hand_in
-from raftbook.simulation.cluster import SimulatedCluster
-from raftbook.simulation.node import SimulatedNode
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.node import SimulatedNode
 from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode
 from raftbook.vocabulary.types import NEWEST_LEVEL
 

@@ -16,11 +16,11 @@ from raftbook.intake import IntakeLimits
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.simulation.clients import SimulatedClient, hand_in
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.faults import Nemesis, add_node
-from raftbook.simulation.node import SimulatedNode
-from raftbook.simulation.replay import require
 from raftbook.simulation.workload import OrderFlow
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.node import SimulatedNode
+from raftbook.simulation.world.replay import require
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import CancelAll
 

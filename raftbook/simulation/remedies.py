@@ -37,10 +37,10 @@ from raftbook.replication.storage import log_records, write_ahead_log
 from raftbook.replication.storage.log_records import SegmentReader
 from raftbook.replication.storage.log_segments import LogImage
 from raftbook.replication.storage.write_ahead_log import WriteAheadLog
-from raftbook.simulation import network
 from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.life import Life, live
-from raftbook.simulation.process import SimulatedWriters
+from raftbook.simulation.world import network
+from raftbook.simulation.world.process import SimulatedWriters
 from raftbook.vocabulary import split_entry
 
 REMEDY_STEPS: Final = 150

@@ -16,7 +16,7 @@ from tests.system.chaos.injected_faults import InjectedFaults, build_library
 if TYPE_CHECKING:
     import httpx
 
-    from cli.local_cluster import LocalCluster
+    from raftbook.trial.local_cluster import LocalCluster
 
 SYMBOL: Final = "ACME"
 OWNER: Final = "alice"

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import httpx
 from playwright.async_api import async_playwright, expect
 
-from cli.local_cluster import LocalCluster
+from raftbook.trial.local_cluster import LocalCluster
 from tests.browser.chromium import launch
 from tests.browser.demo_market import OWNER, DemoMarket, SetBackClocks, live_through, submit
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from playwright.async_api import Browser, Page
 
-    from cli.local_cluster import LocalCluster
+    from raftbook.trial.local_cluster import LocalCluster
 
 BIG = "(_, value) => (typeof value === 'bigint' ? `${value}n` : value)"
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import httpx
     from playwright.async_api import Locator, Page
 
-    from cli.local_cluster import LocalCluster
+    from raftbook.trial.local_cluster import LocalCluster
     from tests.browser.conftest import Pages
 
 

@@ -23,12 +23,13 @@ from hdrh.histogram import HdrHistogram
 from rich.console import Console
 from websockets.asyncio.server import serve
 
+from cli.display import bench_report as report
 from raftbook.engine import Exchange, NewOrder, ReplaceOrder, TimeInForce, Trade
 from raftbook.errors import BusyError
 from raftbook.json_format import dumps, report_to_json
 from raftbook.server.formats.problems import problem_json
 from raftbook.simulation.workload import OrderFlow
-from raftbook_bench import binance, cluster, engine, feed, history, neighbours, processes, recovery, report, shards
+from raftbook_bench import binance, cluster, engine, feed, history, neighbours, processes, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
 from raftbook_bench.load import PREFIX, Load, Result, WebSocket, _requests, run_load

@@ -23,13 +23,13 @@ import pytest
 from cli.demo.command import temporary_folder
 from cli.demo.log_check import check_logs
 from cli.demo.traders import Ledger
-from cli.local_cluster import NodeFailedError
 from raftbook.client import connect
 from raftbook.errors import ConfigError
 from raftbook.json_format import report_to_json
 from raftbook.offline import LogEntry
 from raftbook.replication.journal import REGULAR_COMMAND
 from raftbook.state_machine import StateMachine
+from raftbook.trial.local_cluster import NodeFailedError
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, Number, OrderType, Side, TimeInForce

@@ -9,13 +9,13 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from cli import local_cluster
 from cli.demo import scenario, traders
 from cli.demo.traders import Ledger, Trader
-from cli.local_cluster import LocalCluster
 from raftbook.client import RaftbookClient
 from raftbook.errors import NoQuorumError
 from raftbook.simulation.workload import OrderFlow
+from raftbook.trial import local_cluster
+from raftbook.trial.local_cluster import LocalCluster
 from tests.support.raw_http import serving, until
 
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 import httpx
 import pytest
 
-from cli.dry_run import DryRun, in_words, view_for
+from cli.files.dry_run import DryRun, in_words, view_for
 from raftbook.client import RaftbookClient
 from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_fields

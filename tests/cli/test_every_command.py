@@ -8,9 +8,9 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from cli.commands import RootGroup
-from cli.errors import sentence_of
+from cli.display.errors import sentence_of
 from cli.main import app
+from cli.root_group import RootGroup
 from raftbook.errors import ProblemError, UnreachableError
 from tests.cli.served_node import served_node
 from tests.client.commands import new

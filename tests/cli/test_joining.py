@@ -12,9 +12,9 @@ import httpx
 import msgspec
 import pytest
 
-from cli import cluster, joining
-from cli.access import Access
-from cli.joining import Wish, first_contact, join_cluster, read_authority
+from cli.commands.operating import cluster, joining
+from cli.commands.operating.joining import Wish, first_contact, join_cluster, read_authority
+from cli.common.access import Access
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import BinanceConfig
 from raftbook.config.cluster_file import load_config

@@ -10,9 +10,9 @@ from itertools import pairwise
 import pytest
 from rich.console import Console
 
-from cli.cluster import advice
-from cli.diagnosis import RUNS_ALONE, no_quorum
-from cli.live_book import LadderFrame, LiveLadder, levels_that_fit, live_ladder, node_names, print_book
+from cli.commands.operating.cluster import advice
+from cli.common.diagnosis import RUNS_ALONE, no_quorum
+from cli.display.live_book import LadderFrame, LiveLadder, levels_that_fit, live_ladder, node_names, print_book
 from raftbook.client import RaftbookClient
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
@@ -145,7 +145,7 @@ class TestLive:
 
     async def test_as_json_a_line_for_each_change_of_the_levels_asked_for(self, monkeypatch):
         lines = []
-        monkeypatch.setattr("cli.live_book.print_json", lambda document: lines.append(json.dumps(document)))
+        monkeypatch.setattr("cli.display.live_book.print_json", lambda document: lines.append(json.dumps(document)))
         async with two_nodes() as nodes, RaftbookClient(nodes.second) as client:
             await client.add_instrument(ACME)
             printing = asyncio.create_task(print_book(client, "ACME", 1))
@@ -164,7 +164,7 @@ class TestLive:
 
     async def test_as_json_a_line_says_when_the_book_goes_stale_and_when_it_is_the_latest_again(self, monkeypatch):
         lines = asyncio.Queue()
-        monkeypatch.setattr("cli.live_book.print_json", lines.put_nowait)
+        monkeypatch.setattr("cli.display.live_book.print_json", lines.put_nowait)
         async with two_nodes() as nodes, RaftbookClient(nodes.first) as client, asyncio.timeout(PATIENCE_S):
             await client.add_instrument(ACME)
             printing = asyncio.create_task(print_book(client, "ACME", 1))

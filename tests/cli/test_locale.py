@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from typer.testing import CliRunner
 
+from cli.display.output import print_json
 from cli.main import app
-from cli.output import print_json
 from tests.cli.served_node import served_node
 
 

@@ -12,7 +12,7 @@ import sys
 
 import pytest
 
-from cli.log import ENTRY_HEADER, entry_line
+from cli.commands.log import ENTRY_HEADER, entry_line
 from raftbook.json_format import book_to_json
 from raftbook.offline import StoredNode
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, Tick

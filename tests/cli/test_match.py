@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from typer.testing import CliRunner
 
+from cli.files.matcher import Matcher
+from cli.files.order_file import CHUNK_BYTES, read_batches
 from cli.main import app
-from cli.matcher import Matcher
-from cli.order_file import CHUNK_BYTES, read_batches
 from raftbook.order_files import Line, OrderFileReader
 from raftbook.order_files.lines import MAX_LINE_BYTES
 

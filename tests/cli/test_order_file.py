@@ -13,11 +13,11 @@ import time
 import pytest
 from typer.testing import CliRunner
 
-from cli import bulk_submission
-from cli.bulk_submission import BulkSubmission, LostAnswers
-from cli.errors import WrongUsageError
+from cli.display.errors import WrongUsageError
+from cli.files import bulk_submission
+from cli.files.bulk_submission import BulkSubmission, LostAnswers
+from cli.files.order_file import OrderFile
 from cli.main import app
-from cli.order_file import OrderFile
 from raftbook.client import connect
 from raftbook.order_files import OrderFileReader
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN

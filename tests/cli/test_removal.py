@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cli.errors import ExitCode
+from cli.display.errors import ExitCode
 from raftbook.doors.v1.door import make_app
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL

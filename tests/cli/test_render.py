@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 from rich.console import Console
 
-from cli import render
-from cli.tables import FittingTable, utc_time
+from cli.display import render
+from cli.display.tables import FittingTable, utc_time
 from raftbook.client.verification import NodeDigests, judge
 
 table_of = partial(FittingTable, None)

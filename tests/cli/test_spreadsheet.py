@@ -8,8 +8,8 @@ import io
 import pytest
 from typer.testing import CliRunner
 
+from cli.display.spreadsheet import text_cell
 from cli.main import app
-from cli.spreadsheet import text_cell
 from raftbook.json_format.typed.iso_times import iso_time, parse_time
 from tests.cli.served_node import served_node
 from tests.client.commands import new

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 import pytest
 from typer.testing import CliRunner
 
+from cli.common.submission import submit_and_report
 from cli.main import app
-from cli.submission import submit_and_report
 
 CLUSTER = b'{"name":"test","leader":"n1","quorum":true,"nodes":[]}'
 

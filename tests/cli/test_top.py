@@ -9,7 +9,7 @@ import pytest
 from textual.widgets import DataTable, Static
 from typer.testing import CliRunner
 
-from cli.live_book import Rate
+from cli.display.rate import Rate
 from cli.main import app
 from cli.top.app import MARKET_COLUMNS, BookScreen, HelpScreen, TopApp, fitting, rate_text
 from cli.top.source import Source, disagreeing

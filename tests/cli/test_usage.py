@@ -12,7 +12,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from cli import options
+from cli.common import options
 from cli.main import app
 from raftbook import __version__
 from tests.cli.command_line import environment
@@ -116,8 +116,14 @@ class TestModules:
 
     def test_a_command_loads_no_other(self):
         modules = self.loaded_by("orders", "--help")
-        assert "cli.orders" in modules
-        assert not {"cli.market", "cli.node", "cli.log", "cli.demo.command", "cli.bench"} & {*modules}
+        assert "cli.commands.trading.orders" in modules
+        assert not {
+            "cli.commands.trading.market",
+            "cli.commands.operating.node",
+            "cli.commands.log",
+            "cli.demo.command",
+            "cli.commands.bench",
+        } & {*modules}
 
     def test_a_submitted_order_needs_no_stream_and_nothing_that_draws(self):
         with served_node() as url:

@@ -11,10 +11,10 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
-from cli.errors import BROKEN_PIPE_EXIT_CODE
+from cli.commands.trading.watch import print_feed
+from cli.display.errors import BROKEN_PIPE_EXIT_CODE
+from cli.display.render import feed_line
 from cli.main import app
-from cli.render import feed_line
-from cli.watch import print_feed
 from raftbook.client import RaftbookClient
 from tests.cli.command_line import PROJECT_ROOT, environment
 from tests.cli.served_node import served_node

@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import raftbook
-from cli.local_cluster import PROJECT_FOLDER
 from raftbook.client import Feed, LiveBook, RaftbookClient, Session, SyncBook, SyncClient, SyncFeed, SyncSession
 from raftbook.errors import ConfigError, UnreachableError
+from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S, two_nodes
 from tests.support.sample_orders import ACME, sell

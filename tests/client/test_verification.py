@@ -6,8 +6,8 @@ import httpx
 import pytest
 from msgspec.structs import replace
 
-from cli.removal import refusal
-from cli.verify import advice_after
+from cli.commands.operating.removal import refusal
+from cli.commands.operating.verify import advice_after
 from raftbook.client import RaftbookClient
 from raftbook.client.histories import NodeHistory, shared_parts, unfinished
 from raftbook.client.verification import NodeDigests, judge

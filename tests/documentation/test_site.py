@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 from mkdocs.exceptions import PluginError
 
-from cli.local_cluster import PROJECT_FOLDER
+from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.binance.clients.environments import CLIENTS
 from tests.support.documented_commands import steps_of
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from raftbook.engine import Entry, Exchange, OrderEvent, Rejection, Run
-from raftbook.simulation.naive_exchange import NaiveExchange
+from raftbook.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary import encode_events
 from raftbook.vocabulary.types import MOST_KEYS
 

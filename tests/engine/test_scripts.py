@@ -18,7 +18,7 @@ from raftbook.engine import (
     TimeInForce,
     TradingStatus,
 )
-from raftbook.simulation.naive_exchange import NaiveExchange
+from raftbook.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary.types import NO_ORIGIN
 from tests.engine.scripting import Session, run_script
 

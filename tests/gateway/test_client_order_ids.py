@@ -12,9 +12,9 @@ import httpx
 from hypothesis import HealthCheck, example, given, settings
 from rich.console import Console
 
-from cli.render import ORDERS
-from cli.spreadsheet import print_orders
-from cli.tables import FittingTable
+from cli.display.render import ORDERS
+from cli.display.spreadsheet import print_orders
+from cli.display.tables import FittingTable
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
 from raftbook.doors.v1.door import make_app

@@ -48,7 +48,9 @@ def test_every_problem_that_is_raised_anywhere_is_named():
     tables = [table for name, table in vars(problem_codes).items() if name.isupper() and isinstance(table, dict)]
     named = {(status, code) for table in tables for status, codes in table.items() for code in codes}
     files = [
-        path for name in ("server", "desk", "doors/v1/http", "doors/v1/reading", "doors/v1/stream") for path in (PROJECT_FOLDER / "raftbook" / name).rglob("*.py")
+        path
+        for name in ("server", "desk", "doors/v1/http", "doors/v1/reading", "doors/v1/stream")
+        for path in (PROJECT_FOLDER / "raftbook" / name).rglob("*.py")
     ]
     raised = {
         (call.args[0].value, call.args[1].value)

@@ -19,9 +19,9 @@ from raftbook.replication.network.messages import (
     SnapshotChunk,
 )
 from raftbook.simulation.accident_checks import AccidentChecks
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
 from raftbook.simulation.faults import add_node
-from raftbook.simulation.node import CLUSTER_NAME
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.node import CLUSTER_NAME
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import RaiseLevel, Tick

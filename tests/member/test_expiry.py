@@ -11,7 +11,7 @@ from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.replication.syncobj import use_clock
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.disk import SimulatedDisk
 from raftbook.vocabulary import encode_command, split_entry
 from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder, Tick
 from raftbook.vocabulary.types import NO_ORIGIN, Number, OrderStatus, OrderType, Side, TimeInForce

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
 
 SNAPSHOT_ENTRIES = 50
 

@@ -10,14 +10,14 @@ from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedEr
 from raftbook.replication.membership import decode_voters
 from raftbook.replication.network.messages import NodeReport
 from raftbook.replication.ordered_log import RaftSettings
-from raftbook.simulation import invariants
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world import invariants
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode, Tick
 from tests.simulation.test_full_disks import empty, fill
 
 if TYPE_CHECKING:
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.node import SimulatedNode
     from raftbook.vocabulary.commands import Command
 
 

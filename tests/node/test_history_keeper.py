@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cli.cluster import _with_histories, advice
+from cli.commands.operating.cluster import _with_histories, advice
 from raftbook.client import RaftbookClient
 from raftbook.doors.v1.door import make_app
 from raftbook.errors import NotReadyError
@@ -173,7 +173,9 @@ async def test_a_history_that_does_not_work_holds_up_no_snapshot_for_long(tmp_pa
 
 async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.node.history_keeper._RESTART_S", 0.02)
-    monkeypatch.setattr("cli.cluster.HISTORY_WAIT_S", 60)  # The status does not wait for a history that fails.
+    monkeypatch.setattr(
+        "cli.commands.operating.cluster.HISTORY_WAIT_S", 60
+    )  # The status does not wait for a history that fails.
     monkeypatch.setattr("sys.executable", "/bin/false")
     async with market(tmp_path) as service, serve(make_app(service)) as url, RaftbookClient(url) as client:
         await until(lambda: service.history.fault)

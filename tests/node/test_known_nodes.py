@@ -7,7 +7,7 @@ import pytest
 from raftbook.config.cluster_file import load_config
 from raftbook.node.known_nodes import KeptNodes, founders_of, known_nodes
 from raftbook.replication.network.messages import Binding
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.disk import SimulatedDisk
 from raftbook.vocabulary.records import NodeRecord
 from tests.support.direct_service import make_config
 

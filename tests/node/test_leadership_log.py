@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.node.event_log import LeadershipLog
-from raftbook.simulation.cluster import SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
 
 
 def cut_off(cluster, leader):

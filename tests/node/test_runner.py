@@ -13,10 +13,10 @@ from pathlib import Path
 import httpx
 import pytest
 
-from cli.local_cluster import free_ports
 from raftbook.errors import StorageError
 from raftbook.process import node as runner
 from raftbook.server import server as http_server
+from raftbook.trial.local_cluster import free_ports
 from tests.support.direct_service import DirectService
 from tests.support.server import free_listener, url_of
 

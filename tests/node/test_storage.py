@@ -17,7 +17,7 @@ from raftbook.replication.storage.disk import FileDisk
 from raftbook.replication.storage.snapshot_store import SnapshotStore
 from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog, inspect
-from raftbook.simulation.disk import PowerLossError, SimulatedDisk
+from raftbook.simulation.world.disk import PowerLossError, SimulatedDisk
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from cli.log import entry_line
+from cli.commands.log import entry_line
 from raftbook.errors import DamagedLogError, NotHeldError, SnapshotError
 from raftbook.offline import (
     EntryKind,

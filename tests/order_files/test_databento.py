@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cli.matcher import Matcher
+from cli.files.matcher import Matcher
 from raftbook.json_format import parse_instrument_spec
 from raftbook.order_files import OrderFileReader
 from tests.order_files.test_forms import faults

@@ -6,7 +6,7 @@ from datetime import date
 
 import pytest
 
-from cli.spreadsheet import ENDED_ORDER_COLUMNS
+from cli.display.spreadsheet import ENDED_ORDER_COLUMNS
 from raftbook.errors import InvalidCommandError
 from raftbook.order_files import OrderFileReader
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from raftbook.replication.guard import Comparison, Conflict, Mismatch, Verified, log_is_current
 from raftbook.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND, Journal
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.disk import SimulatedDisk
 
 
 def entries(text: str) -> list[tuple[int, bytes]]:

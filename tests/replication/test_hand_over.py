@@ -11,7 +11,7 @@ from raftbook.replication.network.messages import TermNotice, TimeoutNow, VoteRe
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.raft_core import CANDIDATE, FOLLOWER
 from raftbook.replication.replicator import Progress
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raftbook.replication.network.messages import Message
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.node import SimulatedNode
 
 LONGEST_GAP_S = 0.1
 """Without a leader that is ready to propose: four messages of 1-3 ms and two syncs of 1-6 ms, one behind the other."""

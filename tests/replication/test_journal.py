@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from raftbook.replication.journal import Journal
 from raftbook.replication.membership import VOTERS_COMMAND, encode_voters
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.disk import SimulatedDisk
 
 IDENTITY = Identity("c", "n1")
 COMMANDS = st.binary(max_size=10).filter(lambda command: command[:1] != VOTERS_COMMAND)

@@ -8,11 +8,11 @@ import pytest
 
 from raftbook.replication.network.messages import VoteRequest
 from raftbook.replication.ordered_log import RaftSettings
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
 from tests.replication.test_raft_node import Recorder
 
 if TYPE_CHECKING:
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.node import SimulatedNode
 
 FALLBACK_S = RaftSettings().fallback_timeout_s
 SLACK_S = 0.02

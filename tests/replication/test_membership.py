@@ -21,15 +21,15 @@ from raftbook.replication.membership import (
 )
 from raftbook.replication.network.messages import AppendEntries, CommitNotice, VoteRequest
 from raftbook.replication.raft_node import RaftNode
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
-from raftbook.simulation.invariants import InvariantError, Invariants
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.invariants import InvariantError, Invariants
 from raftbook.vocabulary.cbor import encode_item
 from tests.replication.test_raft_node import Recorder
 from tests.tiers import seeds
 
 if TYPE_CHECKING:
     from raftbook.replication.network.messages import Message
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.node import SimulatedNode
 
 ABLE = Follower(answers=True, is_trusted=True, missing_entries=3)
 SILENT = ABLE._replace(answers=False)

@@ -11,7 +11,7 @@ from pysyncobj import SyncObj
 
 from raftbook.errors import ConfigError
 from raftbook.replication import syncobj
-from raftbook.simulation.cluster import SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
 
 
 def test_every_private_name_that_is_used_is_there():

@@ -18,14 +18,14 @@ from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.outbox import Outbox
 from raftbook.replication.raft_core import CANDIDATE
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.disk import SimulatedDisk
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raftbook.replication.network.messages import Message
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.node import SimulatedNode
 
 
 def make_cluster(seed: int = 1, **settings: object) -> SimulatedCluster:

@@ -13,11 +13,11 @@ from raftbook.replication.elections import Ballot, Standing
 from raftbook.replication.network.messages import AppendEntries, SnapshotChunk, SnapshotReply
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.snapshot_transfer import Installation
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
 from tests.replication.test_raft_node import Recorder
 
 if TYPE_CHECKING:
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.node import SimulatedNode
 
 
 def make_cluster(seed: int = 1, **settings: object) -> SimulatedCluster:

@@ -9,7 +9,7 @@ from raftbook.replication.network.messages import AppendReply
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.replicator import Replicator
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.disk import SimulatedDisk
 
 HEARTBEAT_S = 0.05
 WINDOW_BYTES = 1000

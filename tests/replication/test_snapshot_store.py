@@ -12,7 +12,7 @@ from raftbook.errors import DataFolderError, NotHeldError, SnapshotError
 from raftbook.replication.storage.disk import FileDisk
 from raftbook.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore, body_digest
 from raftbook.replication.storage.write_ahead_log import Identity
-from raftbook.simulation.disk import PowerLossError, SimulatedDisk
+from raftbook.simulation.world.disk import PowerLossError, SimulatedDisk
 
 N1 = Identity("local-3", "n1")
 BODY = b"the whole book"

@@ -13,7 +13,7 @@ from raftbook.replication.network.messages import SnapshotChunk
 from raftbook.replication.snapshot_transfer import MAX_SNAPSHOT_BYTES, SnapshotCollector
 from raftbook.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore, body_digest
 from raftbook.replication.storage.write_ahead_log import Identity
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.disk import SimulatedDisk
 
 N1 = Identity("local-3", "n1")
 BODY = b"the whole book"

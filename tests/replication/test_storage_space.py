@@ -14,7 +14,7 @@ from raftbook.replication.storage.storage_space import (
     keep_reserve,
     reserve_file_bytes,
 )
-from raftbook.simulation.disk import SimulatedDisk
+from raftbook.simulation.world.disk import SimulatedDisk
 
 MIB = 1 << 20
 MARGIN = 16 * MIB

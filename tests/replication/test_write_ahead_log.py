@@ -10,7 +10,7 @@ from raftbook.errors import DamagedLogError, DataFolderError, StorageFullError
 from raftbook.replication.storage.disk import FileDisk
 from raftbook.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_record
 from raftbook.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog, inspect
-from raftbook.simulation.disk import PowerLossError, SimulatedDisk
+from raftbook.simulation.world.disk import PowerLossError, SimulatedDisk
 
 N1 = Identity("local-3", "n1")
 

@@ -17,7 +17,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from raftbook.errors import StorageError
 from raftbook.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog
-from raftbook.simulation.disk import PowerLossError, SimulatedDisk
+from raftbook.simulation.world.disk import PowerLossError, SimulatedDisk
 from tests.support.effort import tries
 
 N1 = Identity("local-3", "n1")

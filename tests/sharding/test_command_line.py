@@ -6,11 +6,11 @@ import asyncio
 
 from textual.widgets import DataTable, Static
 
-from cli.cluster import advice
-from cli.diagnosis import why_no_quorum
+from cli.commands.operating.cluster import advice
+from cli.commands.operating.verify import advice_after
+from cli.common.diagnosis import why_no_quorum
 from cli.top.app import TopApp
 from cli.top.source import Source
-from cli.verify import advice_after
 
 
 async def test_top_shows_the_markets_of_all_shards(client):

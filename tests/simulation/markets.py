@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
 from raftbook.vocabulary import encode_command
 from tests.engine.exchanges import ACME
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.simulation.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
 
 RAW_COMMAND = b"no command, and so refused by every node alike"
 

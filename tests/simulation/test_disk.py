@@ -10,7 +10,7 @@ from raftbook.errors import DamagedLogError, SnapshotError, StorageError, Storag
 from raftbook.replication.storage.disk import RESERVE_STEP_BYTES, FileDisk
 from raftbook.replication.storage.snapshot_store import SnapshotStore
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.simulation.disk import PowerLossError, SimulatedDisk
+from raftbook.simulation.world.disk import PowerLossError, SimulatedDisk
 
 N1 = Identity("local-3", "n1")
 MIB = 1 << 20

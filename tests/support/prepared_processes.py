@@ -22,25 +22,32 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 
-from cli.local_cluster import LocalCluster
 from raftbook.history import process as history_process
 from raftbook.node import history_keeper
+from raftbook.trial.local_cluster import LocalCluster
 from tests.support import peer_routes
 
 # Not cli.main itself, which looks at the terminal when it is imported.
 _IMPORTED = [
     *(
-        "cli.commands",
-        "cli.account",
-        "cli.certs",
-        "cli.cluster",
-        "cli.log",
-        "cli.market",
-        "cli.match",
-        "cli.node",
-        "cli.orders",
+        "cli.root_group",
+        "cli.commands.operating.account",
+        "cli.commands.operating.certs",
+        "cli.commands.operating.cluster",
+        "cli.commands.log",
+        "cli.commands.trading.market",
+        "cli.commands.match",
+        "cli.commands.operating.node",
+        "cli.commands.trading.orders",
     ),
-    *("cli.simulate", "cli.watch", "cli.bench", "cli.demo.command", "cli.top.command", "cli.errors"),
+    *(
+        "cli.commands.simulate",
+        "cli.commands.trading.watch",
+        "cli.commands.bench",
+        "cli.demo.command",
+        "cli.top.command",
+        "cli.display.errors",
+    ),
     *("raftbook.process.node", "raftbook.client.client", "raftbook.client.verification", "uvloop"),
     *("anyio._backends._asyncio", "httpcore", "websockets.asyncio.client", __name__),
 ]

@@ -9,7 +9,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from cli.order_file import read_commands
+from cli.files.order_file import read_commands
 from raftbook.vocabulary.commands import AddInstrument, Command
 from raftbook.vocabulary.types import Number
 

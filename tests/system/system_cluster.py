@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from cli.local_cluster import ACME, free_ports
 from raftbook.config.cluster import LimitsConfig
 from raftbook.config.cluster_file import load_config
+from raftbook.trial.local_cluster import ACME, free_ports
 from tests.support import peer_routes
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.tcp_proxy import TcpProxy

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
-from cli.local_cluster import free_ports
+from raftbook.trial.local_cluster import free_ports
 from tests.system.clients import Clients
 from tests.system.log_checks import check_against_logs
 from tests.system.raftbook_command import command_of, environment, raftbook

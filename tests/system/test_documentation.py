@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from cli.local_cluster import PROJECT_FOLDER
+from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.support.documented_commands import reader, steps_of
 
 PAGES = {

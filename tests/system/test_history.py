@@ -6,7 +6,7 @@ import asyncio
 import fcntl
 import json
 
-from cli.errors import ExitCode
+from cli.display.errors import ExitCode
 from raftbook.config.cluster import LimitsConfig
 from tests.system.clients import Clients, wait_for
 from tests.system.pasts import assert_equal, pasts

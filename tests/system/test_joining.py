@@ -7,7 +7,7 @@ import json
 
 import msgspec
 
-from cli.errors import ExitCode
+from cli.display.errors import ExitCode
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import SecurityConfig
 from raftbook.process.node import EXIT_HALTED

@@ -8,8 +8,8 @@ from itertools import pairwise
 
 import pytest
 
-from cli.local_cluster import PROJECT_FOLDER
 from raftbook.config.cluster import LimitsConfig
+from raftbook.trial.local_cluster import PROJECT_FOLDER
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.documented_commands import reader, steps_of
 from tests.support.earlier_release import WITH_LEVEL_3, WITHOUT_LEVELS, install_earlier_release

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cli.local_cluster import ACME, free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
+from raftbook.trial.local_cluster import ACME, free_ports
 from raftbook.vocabulary.events import EventKind, OrderEvent
 from tests.support.prepared_processes import PreparedProcess
 from tests.system.log_checks import replay

@@ -16,7 +16,7 @@ from tests.replication.test_raft_node import Recorder, make_cluster
 if TYPE_CHECKING:
     from raftbook.replication.network.messages import Message
     from raftbook.replication.ordered_log import StateReplica
-    from raftbook.simulation.node import SimulatedNode
+    from raftbook.simulation.world.node import SimulatedNode
     from raftbook.vocabulary.execution import Execution
 
 

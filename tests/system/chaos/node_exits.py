@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from cli.errors import ExitCode
+from cli.display.errors import ExitCode
 from raftbook.process.node import EXIT_DONE, EXIT_HALTED, EXIT_REFUSED
 
 KILLED: Final = -9

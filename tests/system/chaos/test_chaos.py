@@ -14,7 +14,7 @@ import sys
 import msgspec
 import pytest
 
-from cli.local_cluster import PROJECT_FOLDER
+from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.life import LIVENESS_S, live, live_again

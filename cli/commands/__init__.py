@@ -1,0 +1,1 @@
+"""The commands. Those in this folder need no cluster."""

@@ -1,0 +1,118 @@
+"""The command `raftbook bench`."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+from typing import Any, Final
+
+import typer
+
+from cli.common import options
+from cli.display.errors import WrongUsageError
+from cli.display.output import print_result
+
+app = typer.Typer()
+
+SUBJECTS: Final = ["engine", "cluster", "recovery", "feed", "shards", "neighbours", "binance", "history", "all"]
+OPPONENTS: Final = ["stock", "etcd"]
+
+
+@app.command()
+def bench(
+    subject: str = typer.Argument(
+        parser=options.one_of(SUBJECTS), metavar="[" + "|".join(SUBJECTS) + "]", default="all"
+    ),
+    seconds: float | None = options.duration("--seconds", "How long each step takes. Default: 10.", metavar="N"),
+    repetitions: int | None = options.number(
+        "--repetitions", "How many failovers (default: 5), or runs of engine and cluster (default: 1)."
+    ),
+    backlog: int | None = options.number(
+        "--backlog", "Commands that a node missed; orders in a snapshot. Default: 100000.", least=1000
+    ),
+    quick: bool = options.flag("--quick", "Only check that it works: one second for each step."),
+    against: list[str] | None = options.choice(
+        "--against", OPPONENTS, "With cluster: also measure the original PySyncObj (stock), or etcd. Can be repeated."
+    ),
+    adversarial: bool = options.flag("--adversarial", "With engine: measure attacks on it instead."),
+    doubling: bool = options.flag("--doubling", "With engine: measure it as the book grows instead."),
+    pauses: bool = options.flag("--pauses", "With engine: measure pauses for garbage collection instead."),
+    subscribers: int | None = options.number("--subscribers", "With feed: how many. Default: 1000."),
+    orders_per_s: int | None = options.number("--orders-per-second", "With feed: how many. Default: 2000."),
+    trades: int | None = options.number("--trades", "With history: how many. Default: 1000000."),
+    interval_ms: int | None = options.number(
+        "--interval-ms", "With feed: combine the updates of each interval. Default: 0, then 100.", least=0
+    ),
+    scenarios: list[str] | None = options.text(
+        "--scenario", "WORDS", "With cluster: only scenarios with this in their name. Can be repeated."
+    ),
+    rates: list[int] | None = options.number(
+        "--rate", "With cluster: orders a second, sent on schedule. Can be repeated."
+    ),
+    observers: int | None = options.number(
+        "--observers", "With cluster: how many observers follow it. Default: 2, if orders enter there."
+    ),
+    plot: Path | None = options.text(
+        "--plot", "FILE", "With engine or cluster: draw the results into a .png or .svg file."
+    ),
+    data_dir: Path | None = options.text(
+        "--data-dir", "DIR", "Where nodes keep their files. Default: the temporary folder."
+    ),
+    output: options.Output = None,
+) -> None:
+    """Measures this machine: engine, a cluster of three nodes, recovery, feed, shards, neighbours, binance and history.
+
+    Every figure comes with how it was measured.
+    """
+    of_engine = {"--adversarial": adversarial, "--doubling": doubling, "--pauses": pauses}
+    of_cluster = {"--against": against, "--scenario": scenarios, "--rate": rates, "--observers": observers}
+    of_feed = {"--subscribers": subscribers, "--orders-per-second": orders_per_s, "--interval-ms": interval_ms}
+    belongs_to: list[tuple[dict[str, Any], list[str]]] = [
+        (of_engine, ["engine"]),
+        (of_cluster, ["cluster", "all"]),
+        (of_feed, ["feed", "all"]),
+        ({"--trades": trades}, ["history", "all"]),
+        ({"--plot": plot}, ["engine", "cluster", "all"]),
+    ]
+    for options_given, with_subjects in belongs_to:
+        for name, value in options_given.items():
+            if value not in (None, False, []) and subject not in with_subjects:
+                raise WrongUsageError(f"{name} does not go with {subject}; use it with {' or '.join(with_subjects)}")
+    if interval_ms is not None and interval_ms != 0 and not 50 <= interval_ms <= 10_000:
+        raise WrongUsageError("--interval-ms is 0, or 50 to 10000")
+    if data_dir is not None and not data_dir.is_dir():
+        raise WrongUsageError(f"--data-dir {data_dir} is not a folder")
+
+    from cli.display import bench_report as report
+    from raftbook_bench.cluster import choose_scenarios
+    from raftbook_bench.measurement import QUICK, Bench, describe_machine, encoded_histogram
+    from raftbook_bench.run import count_steps, measure
+
+    instead = [name for name, is_wanted in of_engine.items() if is_wanted]
+    subjects = SUBJECTS[:-1] if subject == "all" else instead or [subject]
+    chosen = choose_scenarios(against or [], scenarios or [], rates or []) if "cluster" in subjects else []
+    if chosen:
+        encoded_histogram([1.0])  # Fails before anything is measured if HdrHistogram is missing.
+    if plot is not None:
+        report.check_picture(plot)
+    sizes = {
+        "seconds": seconds,
+        "repetitions": repetitions,
+        "runs": repetitions,
+        "backlog": backlog,
+        "subscribers": subscribers,
+        "orders_per_s": orders_per_s,
+        "interval_ms": interval_ms,
+        "observers": observers,
+        "trades": trades,
+    }
+    given: dict[str, Any] = {name: value for name, value in sizes.items() if value is not None}
+    with tempfile.TemporaryDirectory(prefix="raftbook-bench-", dir=data_dir, ignore_cleanup_errors=True) as folder:
+        machine = describe_machine(Path(folder))
+        scale = Bench(Path(folder), print, **{**(QUICK if quick else {}), **given})
+        with report.progress(count_steps(scale, subjects, chosen)) as announce:
+            measured = measure(scale._replace(announce=announce), subjects, chosen)
+    if plot is not None:
+        report.draw(plot, machine, measured)
+    found = {"machine": machine, "measurements": [measurement.to_json() for measurement in measured]}
+    print_result(found, output, lambda _: report.tables(machine, measured))

@@ -1,0 +1,100 @@
+"""`raftbook match`: runs commands from standard input through a local engine, without a cluster."""
+
+from __future__ import annotations
+
+import os
+import stat
+import sys
+from collections.abc import Callable
+from io import BufferedReader, UnsupportedOperation
+from typing import TYPE_CHECKING, TextIO, cast
+
+import typer
+
+from cli.common import options
+from cli.display.output import console, wants_table, write_lines
+from raftbook.vocabulary.commands import AddInstrument
+
+if TYPE_CHECKING:
+    from raftbook.json_format import Json
+
+app = typer.Typer()
+
+
+@app.command()
+def match(
+    instrument: list[AddInstrument] | None = options.text(
+        "--instrument",
+        "SPEC",
+        "Add an instrument first: ACME,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1,… "
+        "Can be repeated.",
+        parser=options.instrument_spec,
+    ),
+    book: bool = options.flag("--book", "Print the book of each instrument at the end."),
+    strict: bool = options.flag("--strict", "Exit with 1 if a line cannot be read."),
+    sheet: str | None = options.text("--sheet", "NAME", "The sheet to read, if the input is a workbook."),
+    output: options.Output = None,
+) -> None:
+    """Runs commands from standard input through the matching engine and prints the events.
+
+    The input is JSON lines or any other order file: CSV, a FIX log, recorded order flow.
+
+    Each command gets the next log index. It may have a `timestamp` in nanoseconds, which moves the clock: orders that
+    expire by then expire first. The default `account` is "default", the default `client_order_id` on line N "line-N".
+
+    {"op":"book","symbol":"ACME","depth":5} prints the book. A line that cannot be read is answered with
+    `command_rejected` and changes nothing.
+    """
+    from cli.display.errors import ExitCode, WrongUsageError, tell
+    from cli.files.matcher import Matcher
+    from cli.files.order_file import read_batches
+    from raftbook.errors import InvalidCommandError
+    from raftbook.json_format import dumps
+    from raftbook.order_files import OrderFileReader
+
+    matcher = Matcher(instrument or ())
+    symbols = list(matcher.exchange.instruments)
+    # Recorded order flow names no symbol.
+    reader = OrderFileReader(
+        {"symbol": symbols[0]} if len(symbols) == 1 else {}, is_live=not _is_file(sys.stdin), sheet=sheet
+    )
+    write = _table_writer() if wants_table(output) else lambda values: write_lines(map(dumps, values))
+    write(matcher.instrument_events)
+    try:
+        for batch in read_batches(cast("BufferedReader", sys.stdin.buffer), reader):
+            write([answer for line in batch for answer in matcher.answer(line)])
+    except InvalidCommandError as error:
+        raise WrongUsageError(f"standard input: {error}") from error
+    if book:
+        write([matcher.book(symbol) for symbol in matcher.exchange.instruments])
+    for note in reader.notes:
+        tell(note)
+    if matcher.refused:
+        count, first = len(matcher.refused), matcher.refused[0]
+        tell(f"{count:,} line{'s' if count > 1 else ''} could not be read, the first one is line {first}")
+        if strict:
+            raise typer.Exit(ExitCode.FAILED)
+
+
+def _is_file(stream: TextIO) -> bool:
+    """Whether the stream is a file with content. An empty file is treated like an empty pipe, which is no error."""
+    try:
+        status = os.fstat(stream.fileno())
+        return stat.S_ISREG(status.st_mode) and status.st_size > 0
+    except UnsupportedOperation:
+        return False
+
+
+def _table_writer() -> Callable[[list[Json]], None]:
+    from cli.display.render import event_line, ladder
+
+    screen = console()
+
+    def write(values: list[Json]) -> None:
+        for value in values:
+            if "book" in value:
+                screen.print(ladder(value))
+            else:
+                print(event_line(value))
+
+    return write

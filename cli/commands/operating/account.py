@@ -1,0 +1,226 @@
+"""`raftbook account …`: API keys, for clusters that require them, and what accounts may do."""
+
+from __future__ import annotations
+
+import secrets
+from typing import TYPE_CHECKING, Final, cast
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.common.submission import submits
+from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
+from cli.display.output import print_json, print_result, wants_table
+from cli.display.render import account_table
+from cli.display.tables import Column, FittingTable, Json, utc_time
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
+from raftbook.vocabulary.commands import CreateKey, SetAccountStatus, SetCredit
+from raftbook.vocabulary.types import KEY_ID_PATTERN, AccountStatus, Reason, Role
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+
+app = typer.Typer(help="Manage API keys, block accounts, and give them credit.", no_args_is_help=True)
+
+KEY_ID_BYTES: Final = 8
+SECRET_BYTES: Final = 32
+
+
+@app.command()
+@options.grouped
+def create(
+    *,
+    name: str = typer.Argument(metavar="NAME", help="The name of the key's owner: 1 to 64 of A-Z a-z 0-9 . _ : @ -"),
+    role: str = options.text(
+        "--role",
+        "ROLE",
+        "read: market data and the orders of its accounts; trade: orders as well; admin: everything.",
+        default=...,
+    ),
+    accounts: str | None = options.text(
+        "--accounts", "A,B", "The accounts that the key can use, at most 8; * for all."
+    ),
+    offline: bool = options.flag(
+        "--offline", "Contact no node; print the [[keys]] table for the configuration of a new cluster."
+    ),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Creates an API key and shows it. It cannot be shown again, since no node stores the secret."""
+    from raftbook.config.toml_tables import format_value
+    from raftbook.security.signing import ApiKey, derive_public_key, format_key, secret_as_pem
+
+    secret = secrets.token_bytes(SECRET_BYTES)
+    command = _new_key(name, role, accounts, derive_public_key(secret))
+    key = format_key(ApiKey(command.role, command.key_id, secret))
+    described = {
+        "key_id": command.key_id,
+        "name": command.name,
+        "role": command.role.label,
+        "accounts": command.accounts,
+        "public_key": command.public_key,
+    }
+    pem = secret_as_pem(secret)
+    document: dict[str, object] = {"key": key, **described, "secret_pem": pem}
+    if offline:
+        table = ["[[keys]]", *(f"{field} = {format_value(value)}" for field, value in described.items())]
+        document["founding_table"] = "\n".join(table)
+    else:
+        document |= talk(access, lambda client: _create(client, command))
+    if not wants_table(output):
+        print_json(document)
+        return
+    whose = "all accounts" if command.accounts == ("*",) else ", ".join(command.accounts)
+    print(
+        f"The {command.role.label} key {command.key_id} of {command.name}{f', for {whose}' if whose else ''}. "
+        f"It cannot be shown again; keep it like a password:\n\n    export RAFTBOOK_API_KEY={key}\n"
+    )
+    if offline:
+        print("Add this to the configuration of every node before the cluster starts for the first time:\n")
+        print(document["founding_table"])
+    else:
+        print(f"To revoke it: raftbook account revoke {command.key_id}")
+    if len(command.accounts) == 1 and "*" not in command.accounts:
+        hmac_secret = document.get("hmac_secret")
+        print(
+            f"\nIn trading programs for Binance, the API key is {command.key_id}, and the secret is "
+            f"{f'{hmac_secret}, or' if hmac_secret else ''}\n\n{pem}"
+        )
+
+
+def _new_key(name: str, role: str, accounts: str | None, public_key: str) -> CreateKey:
+    """The command that creates the key. Raises WrongUsageError if a value is not valid."""
+    from raftbook.engine.api_keys import fault_of_accounts
+    from raftbook.json_format import command_from_fields
+
+    fields: dict[str, object] = {
+        "key_id": secrets.token_hex(KEY_ID_BYTES),
+        "name": name,
+        "role": role,
+        "public_key": public_key,
+    }
+    if accounts is not None:
+        fields["accounts"] = [account.strip() for account in accounts.split(",")]
+    try:
+        command = command_from_fields("create_key", fields)
+    except InvalidCommandError as error:
+        raise WrongUsageError(str(error)) from error
+    assert isinstance(command, CreateKey)
+    fault = fault_of_accounts(command.role, command.accounts)
+    if fault is not None:
+        cure = "leave out --accounts" if command.role is Role.ADMIN else "add them, such as --accounts alice,bob"
+        raise WrongUsageError(f"{fault}; {cure}")
+    return command
+
+
+async def _create(client: RaftbookClient, command: CreateKey) -> dict[str, object]:
+    """Returns the HMAC secret of the new key, if the nodes have one."""
+    try:
+        report = await client.submit(command)
+    except OutcomeUnknownError as error:
+        raise OutcomeUnknownError(
+            f"key {command.key_id} may or may not have been created; if `raftbook account list` shows it, revoke it, "
+            f"and create another one ({error})"
+        ) from error
+    if report["status"] == "rejected":
+        # An earlier copy of the command may have created the key, and its answer was lost.
+        is_known = report.get("reason") == Reason.KEY_EXISTS.value
+        keys = await client.keys(consistency="linearizable") if is_known else []
+        if (command.key_id, command.public_key) not in ((key["key_id"], key["public_key"]) for key in keys):
+            tell(f"not created: {report.get('detail', report.get('reason'))}")
+            raise typer.Exit(ExitCode.FAILED)
+    try:
+        answer = await client.get(f"/v1/keys/{command.key_id}/hmac-secret", {"at_least": str(report["log_index"])})
+    except RaftbookError:
+        return {}  # The key works without it.
+    return cast("dict[str, object]", answer.document)
+
+
+KEYS: Final = (
+    Column("key id", "key_id"),
+    Column("name", "name"),
+    Column("role", "role", rank=2),
+    Column("accounts", lambda key: ", ".join(key["accounts"]), rank=3, wrapped=True),
+    Column("created", lambda key: _moment(key["created_at"]), rank=4),
+    Column("revoked", lambda key: _moment(key.get("revoked_at")), rank=1),
+)
+
+
+def _moment(timestamp: int | None) -> str:
+    return f"{utc_time(timestamp)[:19]} UTC" if timestamp is not None else ""
+
+
+@app.command("list")
+@options.grouped
+def list_(*, read: options.Read, access: Access, output: options.Output = None) -> None:
+    """Lists the API keys, including revoked ones."""
+    keys = talk(access, lambda client: client.keys(**read._asdict()))
+
+    def style(key: Json) -> str:
+        return "dim" if key.get("revoked_at") is not None else ""
+
+    print_result(keys, output, lambda keys: FittingTable("API keys", KEYS, keys, style))
+
+
+@app.command()
+@options.grouped
+def revoke(
+    *,
+    key_id: str = typer.Argument(metavar="KEY_ID", help="The id of the key, as `raftbook account list` shows it."),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Revokes an API key. Every node refuses it from then on and closes its connections."""
+    # Users may paste the whole key. Take only the id out of it, so that the secret is not sent.
+    named = key_id.split("_")[2] if key_id.startswith("rb_") and key_id.count("_") >= 3 else key_id
+    if KEY_ID_PATTERN.fullmatch(named) is None:
+        raise WrongUsageError(f"{named[:40]!a} is not a key id; `raftbook account list` shows the ids")
+    report = talk(access, lambda client: client.submit({"op": "revoke_key", "key_id": named}))
+    if report["status"] == "rejected":
+        reason = report.get("reason")
+        tell(
+            f"there is no key {named}; `raftbook account list` shows all keys"
+            if reason == Reason.UNKNOWN_KEY.value
+            else f"not revoked: {report.get('detail', reason)}"
+        )
+        raise typer.Exit(ExitCode.FAILED)
+    print_result(report, output, lambda _: f"Key {named} is revoked.")
+
+
+@app.command()
+@options.grouped
+def show(
+    *,
+    account: str = typer.Argument(metavar="ACCOUNT", help="The account, such as alice."),
+    read: options.Read,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Shows whether an account is blocked, and which fees it pays."""
+    found = talk(access, lambda client: client.account(account, **read._asdict()))
+    print_result(found, output, account_table)
+    tell_warning(found)
+
+
+submits(
+    app,
+    "block account",
+    SetAccountStatus,
+    "Cancels all orders of an account, and refuses new ones until it is unblocked.",
+    {"status": AccountStatus.BLOCKED.label},
+)
+submits(
+    app,
+    "unblock account",
+    SetAccountStatus,
+    "Lets a blocked account trade again.",
+    {"status": AccountStatus.ACTIVE.label},
+)
+submits(
+    app,
+    "credit account asset credit_limit",
+    SetCredit,
+    "Sets how far the balance of an account may fall below zero in one asset.",
+    credit_limit="How much, such as 500; 0 for no credit.",
+)

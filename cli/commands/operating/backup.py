@@ -1,0 +1,204 @@
+"""`raftbook backup` and `raftbook restore`: a checked copy of a node's folder, and a node's folder made from it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import nullcontext
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from cli.commands.operating.node import ConfigFile, DataDir, NodeId
+from cli.common import completion, options
+from cli.display.errors import WrongUsageError, start_command, tell
+from cli.display.output import error_console, print_result
+from cli.display.tables import facts, utc_time
+from raftbook.errors import DataFolderError, StorageError
+
+if TYPE_CHECKING:
+    from raftbook.config.cluster import Config
+    from raftbook.maintenance.restore import Backup, Restored
+    from raftbook.offline.backup import Checked
+
+app = typer.Typer()
+
+PRACTICE_FOLDER: Final = Path("practice")
+
+
+@app.command()
+def backup(
+    folder: Annotated[Path, typer.Argument(metavar="DIR", help="A new or empty folder for the copy.")],
+    config: ConfigFile,
+    node_id: NodeId,
+    data_dir: DataDir = None,
+    output: options.Output = None,
+) -> None:
+    """Copies the log, snapshots and history of a node, and checks the copy.
+
+    Run it on the machine of the node, which can keep running. The backup is finished when DIR has the file backup.json.
+    `raftbook log` reads DIR like the folder of a node.
+    """
+    import msgspec
+
+    from raftbook.config.cluster_file import load_config
+    from raftbook.node.garbage_collector import tune_garbage_collector
+    from raftbook.offline.backup import create_backup
+
+    loaded = load_config(config, os.environ)
+    source = loaded.node_folder(node_id, data_dir)
+    tune_garbage_collector()
+    with error_console().status(f"copying and checking {source}") if sys.stderr.isatty() else nullcontext():
+        manifest = create_backup(source, folder, loaded.cluster.name, node_id)
+    checked = manifest.checked
+    size_bytes = sum(file.size_bytes for file in manifest.files.values())
+    found = {"folder": str(folder), "backup_id": manifest.backup_id, "created_at": manifest.created_at}
+    rows = {
+        "node": f"{checked.node} of cluster {checked.cluster}",
+        "cluster id": checked.cluster_id or "none",
+        "log index": str(checked.log_index),
+        "digest": checked.digest,
+        "history": _history_text(checked),
+        "size": f"{size_bytes / 2**20:,.1f} MiB",
+        "backup id": manifest.backup_id,
+    }
+    document = {**found, **msgspec.to_builtins(checked), "size_bytes": size_bytes}
+    print_result(document, output, lambda _: facts(f"the backup in {folder} is checked", rows))
+    if checked.history is None or checked.history.gaps:
+        tell(f"the backup's history is incomplete, as that of {node_id} is; back up another node, or try again later")
+
+
+@app.command()
+def restore(
+    folder: Annotated[Path, typer.Argument(metavar="DIR", help="The backup. It is not changed.")],
+    *,
+    same_cluster: bool = options.flag(
+        "--same-cluster", "All machines are lost. Run this on each new one, with the same backup."
+    ),
+    practice: bool = options.flag("--practice", "Make a new cluster of one node, which can run beside the live one."),
+    config: str | None = options.text(
+        "--config",
+        "FILE",
+        "The cluster's TOML file. With --practice it is optional, and its addresses and folder are not used.",
+        autocompletion=completion.configs,
+    ),
+    node_id: str | None = options.text(
+        "--id",
+        "ID",
+        "The node to restore. Default with --practice: the one that was backed up.",
+        autocompletion=completion.node_ids,
+    ),
+    data_dir: Path | None = options.text(
+        "--data-dir",
+        "DIR",
+        "The folder for the nodes' data. Default: data_dir in the configuration; with --practice, ./practice.",
+    ),
+    output: options.Output = None,
+) -> None:
+    """Checks a backup, and makes the folder of a node from it: for the same cluster, or for practice.
+
+    The cluster gets a new id, so old machines stay out and clients notice. A folder that has files is never
+    overwritten. --same-cluster is refused while a node of the old cluster answers.
+    """
+    from raftbook.config.cluster_file import load_config
+    from raftbook.maintenance.restore import Backup, restore_same_cluster
+    from raftbook.node.garbage_collector import tune_garbage_collector
+    from raftbook.process.node import require_assertions
+
+    if same_cluster == practice:
+        raise WrongUsageError(
+            "give either --same-cluster, if all machines are lost, or --practice, for a copy beside the live cluster"
+        )
+    if same_cluster and (config is None or node_id is None):
+        raise WrongUsageError("--same-cluster needs --config and --id; give those with which the node starts")
+    require_assertions()
+    loaded = None if config is None else load_config(config, os.environ)
+    tune_garbage_collector()
+    with error_console().status(f"checking and restoring {folder}") if sys.stderr.isatty() else nullcontext():
+        source = Backup.open(folder)
+        checked = source.manifest.checked
+        node_id = node_id or checked.node
+        if practice:
+            data_dir = data_dir or PRACTICE_FOLDER
+            config = str(data_dir / f"{node_id}.toml")
+            loaded = _practice_config(source, loaded, node_id, data_dir)
+            restored, data_dir = _restore_for_practice(source, loaded, Path(config)), None
+        else:
+            assert loaded is not None
+            restored = restore_same_cluster(source, loaded, node_id, data_dir)
+    assert config is not None
+    found = {
+        "node": node_id,
+        "folder": str(loaded.node_folder(node_id, data_dir)),
+        "backup_id": source.manifest.backup_id,
+        "log_index": checked.log_index,
+        "digest": checked.digest,
+        **restored._asdict(),
+        "url": loaded.url(node_id),
+        "next": start_command(config, node_id, data_dir),
+    }
+    made_at = utc_time(source.manifest.created_at)
+    told = (
+        f"{node_id} is restored, with the log up to entry {checked.log_index} of {made_at} UTC.\n"
+        f"History: {_history_text(checked)}.\n"
+        f"The cluster has the new id {restored.cluster_id}.\n{_advice(restored, node_id)}\n"
+        f"Start the node, which answers at {found['url']}:\n  {found['next']}"
+    )
+    print_result(found, output, lambda _: told)
+
+
+def _advice(restored: Restored, node_id: str) -> str:
+    if restored.is_learner:
+        return f"It runs already, so {node_id} votes only when it has caught up."
+    if restored.voters == (node_id,):
+        return f"{node_id} has the only vote."
+    return f"It needs a majority of {', '.join(restored.voters)}: restore each of them from this backup."
+
+
+def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir: Path) -> Config:
+    """One node on free loopback ports, without TLS. The limits and the need for keys are those of `live`."""
+    from msgspec.structs import replace
+
+    from raftbook.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
+    from raftbook.config.cluster_file import FOUNDING
+    from raftbook.trial.local_cluster import free_ports
+
+    live = live or Config(cluster=ClusterConfig(name=source.manifest.checked.cluster), nodes=())
+    addresses = [address for node in source.members.values() for address in (node.peer_address, node.api_address)]
+    addresses += [address for node in live.nodes for address in (node.peer_address, node.api_address)]
+    peer, api = free_ports(2, besides={int(address.rpartition(":")[2]) for address in addresses})
+    return replace(
+        live,
+        cluster=replace(live.cluster, data_dir=str(data_dir.resolve())),
+        nodes=(NodeConfig(id=node_id, peer_address=f"127.0.0.1:{peer}", api_address=f"127.0.0.1:{api}"),),
+        security=SecurityConfig(require_keys=live.security.require_keys),
+        **dict.fromkeys(FOUNDING, ()),
+    )
+
+
+def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> Restored:
+    """Restores the only node of `config`, and writes its configuration."""
+    from msgspec.structs import replace
+
+    from raftbook.config.cluster_file import dumps, parse_config
+    from raftbook.maintenance.restore import restore_for_practice
+
+    if os.path.lexists(config_file):
+        raise DataFolderError(f"{config_file} exists already, so nothing was changed; give another --data-dir")
+    parse_config(dumps(config), file="the configuration for practice", environ={})  # Checks the id of the node.
+    restored = restore_for_practice(source, config, config.nodes[0].id)
+    try:
+        config_file.write_text(dumps(replace(config, cluster=replace(config.cluster, id=restored.cluster_id))), "utf-8")
+    except OSError as error:
+        raise StorageError(f"cannot write {config_file}: {error.strerror}; give another --data-dir") from error
+    return restored
+
+
+def _history_text(checked: Checked) -> str:
+    history = checked.history
+    if history is None:
+        return "none: the node has no history"
+    if history.gaps:
+        return f"entries {' and '.join(f'{first} to {last}' for first, last in history.gaps)} are missing"
+    return "complete" if history.complete_from <= 1 else f"complete from entry {history.complete_from}"

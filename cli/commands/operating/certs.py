@@ -1,0 +1,158 @@
+"""`raftbook certs …`: a cluster's certificate authority, and the certificates that it makes and renews."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from cli.common import options
+from cli.display.output import OutputFormat, print_result, wants_table
+from cli.display.tables import Column, FittingTable, Json
+
+if TYPE_CHECKING:
+    from cryptography import x509
+
+    from raftbook.security.certificate_files import Written
+
+app = typer.Typer(help="Create and renew the TLS certificates of a cluster.", no_args_is_help=True)
+
+Folder = Annotated[
+    Path, options.text("--folder", "DIR", "The folder with the certificates and private keys.", default=...)
+]
+Hosts = Annotated[
+    list[str] | None,
+    options.text(
+        "--host",
+        "HOST",
+        "A name or IP address that clients use for the node. Can be repeated. Default: localhost.",
+        default=...,
+    ),
+]
+Days = Annotated[
+    int | None, options.number("--days", "How many days it is valid. Default: 397, for the CA 3650.", default=...)
+]
+DEFAULT_FOLDER = Path("certs")
+
+
+@app.command()
+def init(folder: Folder = DEFAULT_FOLDER, days: Days = None, output: options.Output = None) -> None:
+    """Creates the CA of the cluster: ca.pem, which is public, and ca.key, which is secret."""
+    from raftbook.security.certificate_files import CertificateFolder
+    from raftbook.security.certificates import AUTHORITY_DAYS
+
+    written = CertificateFolder(folder).init(now=datetime.now(UTC), days=days or AUTHORITY_DAYS)
+    _tell([written], output, f"next: raftbook certs node ID --folder {folder}")
+
+
+@app.command()
+def node(
+    ids: list[str] = typer.Argument(metavar="ID…", help="The ids of the nodes in the configuration."),
+    folder: Folder = DEFAULT_FOLDER,
+    hosts: Hosts = None,
+    days: Days = None,
+    output: options.Output = None,
+) -> None:
+    """Creates a certificate and a private key for each node."""
+    from raftbook.security.certificate_files import CertificateFolder
+    from raftbook.security.certificates import LEAF_DAYS, LOOPBACK_HOSTS
+
+    made = CertificateFolder(folder)
+    now = datetime.now(UTC)
+    written = [made.new_node(one, hosts or LOOPBACK_HOSTS, now=now, days=days or LEAF_DAYS) for one in ids]
+    _tell(written, output, "next: copy ca.pem and the two files of each node to its machine, and start the node")
+
+
+@app.command()
+def client(
+    name: str = typer.Argument(metavar="NAME", help="The name of the client."),
+    folder: Folder = DEFAULT_FOLDER,
+    days: Days = None,
+    output: options.Output = None,
+) -> None:
+    """Creates a client's certificate and private key, for clusters that require client certificates."""
+    from raftbook.security.certificate_files import CertificateFolder
+    from raftbook.security.certificates import LEAF_DAYS
+
+    written = CertificateFolder(folder).new_client(name, now=datetime.now(UTC), days=days or LEAF_DAYS)
+    files = f"--cert-file {written.certificate_file} --cert-key-file {written.key_file}"
+    _tell([written], output, f"next: raftbook cluster status --ca-file {folder}/ca.pem {files}")
+
+
+@app.command()
+def renew(
+    names: list[str] = typer.Argument(metavar="NAME…", help="Nodes or clients, or ca for the CA itself."),
+    folder: Folder = DEFAULT_FOLDER,
+    hosts: Hosts = None,
+    days: Days = None,
+    output: options.Output = None,
+) -> None:
+    """Renews certificates and keeps their private keys. --host replaces the host names of a node's certificate.
+
+    A running node loads its new certificate on SIGHUP. If you renew the CA, its certificates stay valid, but all nodes
+    and clients need the new ca.pem before the old one expires.
+    """
+    from raftbook.security.certificate_files import CertificateFolder
+
+    kept = CertificateFolder(folder)
+    now = datetime.now(UTC)
+    written = [kept.renew(name, hosts=hosts or None, now=now, days=days) for name in names]
+    _tell(written, output, "next: copy each certificate to its machine, and send SIGHUP to the node")
+
+
+@app.command()
+def show(folder: Folder = DEFAULT_FOLDER, output: options.Output = None) -> None:
+    """Lists the certificates in the folder, with their hosts and when they expire."""
+    from raftbook.security.certificate_files import CertificateFolder, read_certificates
+    from raftbook.security.certificates import is_signed_by
+
+    kept = CertificateFolder(folder)
+    remedy = "move it out of the folder"
+    found = [(file, read_certificates(file, remedy=remedy)[0]) for file in kept.certificate_files()]
+    authorities = [certificate for file, certificate in found if file == kept.certificate_file("ca")]
+    documents = [
+        {**_document(file, certificate), "signed_by_ca": is_signed_by(certificate, authorities)}
+        for file, certificate in found
+    ]
+    print_result(documents, output, _table)
+
+
+def _tell(written: Sequence[Written], output: OutputFormat | None, following: str) -> None:
+    documents = [{**_document(one.certificate_file, one.certificate), "key_file": str(one.key_file)} for one in written]
+    print_result(documents, output, _table)
+    if wants_table(output):
+        typer.echo(following)
+
+
+def _document(file: Path, certificate: x509.Certificate) -> dict[str, Any]:
+    from raftbook.security import certificates
+
+    return {
+        "file": str(file),
+        "kind": certificates.kind_of(certificate).value,
+        "name": certificates.common_name(certificate),
+        "hosts": certificates.hosts_of(certificate),
+        "expires": certificate.not_valid_after_utc.isoformat(),
+        "days_left": (certificate.not_valid_after_utc - datetime.now(UTC)).days,
+        "fingerprint": certificates.fingerprint(certificate),
+    }
+
+
+CERTIFICATES: Final = (
+    Column("file", "file"),
+    Column("kind", "kind", rank=4),
+    Column("name", "name", rank=5),
+    Column("hosts", lambda row: " ".join(row["hosts"]), rank=3, wrapped=True),
+    Column("expires", lambda row: row["expires"][:10], rank=1),
+    Column("days left", "days_left", right=True, rank=2),
+)
+
+
+def _table(documents: Sequence[Json]) -> FittingTable:
+    def style(row: Json) -> str:
+        return "red" if row["days_left"] < 0 else "yellow" if row["days_left"] < 30 else ""
+
+    return FittingTable("certificates", CERTIFICATES, documents, style)

@@ -1,0 +1,325 @@
+"""`raftbook cluster …`: its nodes and its feature level."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.common.diagnosis import no_quorum, reasons_of_absence, what_helps, why_no_quorum
+from cli.display.errors import ExitCode, WrongUsageError, tell
+from cli.display.output import OutputFormat, print_result
+from cli.display.render import clusters_view, history_text
+from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.vocabulary.types import Reason
+
+if TYPE_CHECKING:
+    from cli.display.tables import Json
+    from raftbook.client import CommandLike, RaftbookClient
+
+WRONG_CLOCK_S: Final = 1.0
+VOTE_WAIT_S: Final = 5.0
+LOOK_AGAIN_S: Final = 0.2
+HISTORY_WAIT_S: Final = 1.0
+HAVE_MOVED: Final = (
+    "if the nodes have new addresses, write all of them into the configuration of every node, and start the nodes again"
+)
+
+cluster_app = typer.Typer(help="Show the cluster, and change its nodes and its feature level.", no_args_is_help=True)
+
+
+@cluster_app.command()
+@options.grouped
+def status(*, access: Access, output: options.Output = None) -> None:
+    """Shows all nodes, the leader, how complete each history is, and what is wrong, as seen by the node at --url."""
+
+    async def look(client: RaftbookClient) -> tuple[Json, dict[str, str]]:
+        cluster: Json = dict(await client.cluster())
+        if any(node["role"] == "observer" and node["is_voter"] for node in cluster["nodes"]):
+            cluster = {**cluster, **await _next_vote(client, cluster)}
+        if "shards" not in cluster:
+            cluster = {**cluster, "nodes": await _with_histories(client, cluster["nodes"])}
+        return cluster, await reasons_of_absence(cluster)
+
+    found, reasons = talk(access, look)
+    print_result(found, output, clusters_view)
+    for sentence in advice(found, reasons):
+        tell(sentence)
+
+
+async def _with_histories(client: RaftbookClient, nodes: list[Json]) -> list[Json]:
+    """Each node tells of its own history. One that cannot be reached from here holds nothing up."""
+    import asyncio
+
+    from raftbook.client.histories import ask_histories
+    from raftbook.client.verification import clients_of
+
+    async def with_history(node: Json) -> Json:
+        if not node["reachable"]:
+            return node
+        try:
+            async with asyncio.timeout(3 * HISTORY_WAIT_S):
+                (own,) = clients_of(client, [node]).values()
+                with suppress(ProblemError, UnreachableError):  # Then the history is unknown too.
+                    if fault := (await own.node()).get("history_fault"):
+                        return {**node, "history": "failing", "history_complete_from": None, "history_fault": fault}
+                (history,) = await ask_histories({node["id"]: own}, at_least=0, wait_s=HISTORY_WAIT_S)
+        except TimeoutError:
+            return node
+        return {**node, "history": history_text(history), "history_complete_from": history.complete_from}
+
+    return await asyncio.gather(*map(with_history, nodes))
+
+
+def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
+    """Says what is wrong with the cluster and what to do. Empty if it has a leader and every node is well.
+
+    `reasons` maps the id of an unreachable node to what happens at its address. See `reasons_of_absence`.
+    """
+    if "shards" in cluster:
+        return [
+            f"{shard['shard']}: {sentence}"
+            for shard in cluster["shards"]
+            for sentence in (advice(shard["cluster"], {}) if shard["cluster"] else [shard["problem"]])
+        ]
+    kept_out = cluster.get("kept_out", {})
+    sentences = list(kept_out.values())
+    if not cluster["quorum"]:
+        is_alone = not kept_out and sum(node["reachable"] for node in cluster["nodes"]) == 1
+        return [*sentences, no_quorum(cluster, reasons), *([HAVE_MOVED] if is_alone else [])]
+    if cluster["leader"] is None:
+        sentences.append(_why_no_leader(cluster))
+    missing = [node for node in cluster["nodes"] if not node["reachable"] and node["id"] not in kept_out]
+    if missing:
+        absent = ", ".join(" ".join(filter(None, (node["id"], reasons.get(node["id"])))) for node in missing)
+        voters = [node["reachable"] for node in cluster["nodes"] if node.get("is_voter", True)]
+        if 2 * sum(voters) > len(voters):
+            helps = what_helps(missing, reasons)
+        else:
+            commands = " and ".join(f"`raftbook cluster remove-node {node['id']}`" for node in missing)
+            helps = (
+                "the cluster goes on without their votes. If you have run `raftbook node recover`, start them with "
+                f"empty folders, or run {commands}"
+            )
+        sentences.append(f"unreachable: {absent}; {helps}")
+    full = [node["id"] for node in cluster["nodes"] if node.get("storage_full")]
+    if full:
+        sentences.append(f"the disk is full at {', '.join(full)}; free some space, or these nodes accept no orders")
+    for node in cluster["nodes"]:
+        if node.get("history_fault"):
+            sentences.append(f"the history of {node['id']} does not work: {node['history_fault']}")
+        ahead_s = node.get("clock_ahead_s") or 0.0
+        if abs(ahead_s) >= WRONG_CLOCK_S:
+            where = "ahead of" if ahead_s > 0 else "behind"
+            sentences.append(
+                f"the clock of {node['id']} is {abs(ahead_s):,.0f} s {where} the others; check that NTP runs there"
+            )
+    if cluster.get("next_vote"):
+        sentences.append(cluster["next_vote"])
+    level, newest = cluster.get("feature_level") or 1, min(node.get("newest_level") or 1 for node in cluster["nodes"])
+    if level < newest and cluster["leader"] is not None:
+        sentences.append(
+            f"all nodes know feature level {newest}, but the cluster has level {level}; when no node will go back to "
+            "an older release, raise it with `raftbook cluster upgrade`"
+        )
+    return sentences
+
+
+def _why_no_leader(cluster: Json) -> str:
+    voters = [node for node in cluster["nodes"] if node.get("is_voter", True)]
+    learners = [node["id"] for node in voters if node["role"] == "learner"]
+    if 2 * sum(node["reachable"] and node["id"] not in learners for node in voters) > len(voters):
+        return "there is no leader; an election is under way, so try again in a second"
+    if 2 * len(learners) < len(voters):
+        return "there is no leader, since the nodes that can vote are no majority; start those that are unreachable"
+    if not any(node["commit_index"] for node in cluster["nodes"]):
+        return "there is no leader; a new cluster is founded within seconds, unless [cluster] id is set"
+    return (
+        f"there is no leader, since the folders of {' and '.join(learners)} are empty or old, and the other nodes are "
+        "no majority. Of these, stop the one with the newest log (`raftbook log dump`: highest term, then highest "
+        "index), and run `raftbook node recover` there"
+    )
+
+
+@cluster_app.command()
+@options.grouped
+def upgrade(*, access: Access, output: options.Output = None) -> None:
+    """Raises the feature level, when all nodes run a new release. Afterwards no node can go back to the old one."""
+
+    async def raise_level(client: RaftbookClient) -> Json:
+        cluster: Json = dict(await client.cluster())
+        if "shards" in cluster:
+            raise WrongUsageError("a gateway has no feature level; run this at a node of each shard")
+        if "feature_level" not in cluster:
+            raise WrongUsageError("the node at --url runs a release without feature levels; install the new one first")
+        # The newest level that any node knows. If another node does not know it, the answer names that node.
+        newest = max(node.get("newest_level") or 1 for node in cluster["nodes"])
+        return await _submit(client, {"op": "raise_level", "level": newest})
+
+    report = talk(access, raise_level)
+    _show_change(report, output, lambda _: f"The cluster has feature level {report['events'][0]['level']}.")
+
+
+NodeId = Annotated[str, typer.Argument(metavar="ID", help="The id of the node, such as n4.")]
+
+
+@cluster_app.command("add-node")
+@options.grouped
+def add_node(
+    *,
+    node_id: NodeId,
+    peer_address: str = options.text("--peer-address", "HOST:PORT", "Where the other nodes reach it.", default=...),
+    api_address: str = options.text("--api-address", "HOST:PORT", "Where clients reach it.", default=...),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Adds a node as an observer: it has the whole book and takes orders, but has no vote. Or changes its addresses."""
+    from raftbook.json_format import command_from_fields
+
+    def told(report: Json) -> str:
+        (node,) = report["events"]
+        if node["added_at"] != node["log_index"]:
+            return f"{node_id} has these addresses now."
+        return (
+            f"{node_id} belongs to the cluster from log index {node['added_at']} on. Add this to the configuration on "
+            f"its machine, and start it with `raftbook node start --config FILE --id {node_id}`:\n\n"
+            f'[[nodes]]\nid = "{node_id}"\npeer_address = "{peer_address}"\napi_address = "{api_address}"\njoins = true'
+        )
+
+    fields = {"node_id": node_id, "peer_address": peer_address, "api_address": api_address}
+    command = command_from_fields("add_node", fields)
+    _show_change(talk(access, lambda client: _submit(client, command)), output, told)
+
+
+@cluster_app.command()
+@options.grouped
+def token(*, access: Access, output: options.Output = None) -> None:
+    """Creates a token with which one machine can join a cluster that requires keys. It is valid for an hour."""
+    import secrets
+    import time
+
+    from cli.commands.operating.joining import read_authority
+    from raftbook.security.join_tokens import VALID_S, create_token
+    from raftbook.security.signing import parse_key
+    from raftbook.vocabulary.types import Role
+
+    key = parse_key(access.api_key) if access.api_key is not None else None
+    if key is None or key.role is not Role.ADMIN:
+        raise WrongUsageError(
+            "a token needs an admin key (RAFTBOOK_API_KEY or --api-key @FILE). A cluster that requires no keys needs "
+            "no token either: run `raftbook node join URL`"
+        )
+    cluster = talk(access, lambda client: client.cluster())
+    authority = read_authority(access.ca_file) if access.ca_file is not None else None
+    valid_until_s = int(time.time()) + VALID_S
+    made = create_token(
+        key, cluster["name"], valid_until_s=valid_until_s, invitation=secrets.token_hex(8), authority=authority
+    )
+    url = access.url.partition(",")[0]
+    told = (
+        "Run this on the new machine within an hour. It works once:\n\n"
+        f"    RAFTBOOK_API_KEY={made} raftbook node join {url}"
+    )
+    print_result({"token": made, "valid_until": valid_until_s * 1_000_000_000, "url": url}, output, lambda _: told)
+
+
+@cluster_app.command()
+@options.grouped
+def promote(*, node_id: NodeId, access: Access, output: options.Output = None) -> None:
+    """Gives a node a vote, as soon as it has caught up. Waits up to 5 seconds for it, and says what is missing."""
+
+    async def wait_for_vote(client: RaftbookClient) -> tuple[Json, str]:
+        import asyncio
+        import time
+
+        report = await _submit(client, {"op": "promote_node", "node_id": node_id})
+        give_up_at = time.monotonic() + VOTE_WAIT_S
+        while report["status"] == "accepted":
+            cluster: Json = dict(await client.cluster())
+            role = next((node["role"] for node in cluster["nodes"] if node["id"] == node_id), None)
+            if role not in ("observer", None):
+                return report, f"{node_id} has a vote."
+            if time.monotonic() >= give_up_at:
+                next_vote = (await _next_vote(client, cluster)).get("next_vote", f"{node_id} gets its vote soon")
+                return report, f"{next_vote}. The cluster does so by itself; `raftbook cluster status` shows it."
+            await asyncio.sleep(LOOK_AGAIN_S)
+        return report, ""
+
+    report, told = talk(access, wait_for_vote)
+    _show_change(report, output, lambda _: told)
+
+
+async def _next_vote(client: RaftbookClient, cluster: Json) -> Json:
+    """What only the leader says: why a node has not got its vote yet."""
+    leader = next((node for node in cluster["nodes"] if node["id"] == cluster["leader"]), None)
+    if leader is None:
+        return {}
+    scheme = client.url.partition("://")[0]
+    try:
+        told = await client.at(f"{scheme}://{leader['api_address']}").cluster()
+    except (UnreachableError, ProblemError):
+        return {}  # It has just failed, or cannot be reached from here. The rest of the answer is still true.
+    return {"next_vote": told["next_vote"]} if "next_vote" in told else {}
+
+
+@cluster_app.command("remove-node")
+@options.grouped
+def remove_node(
+    *,
+    node_id: NodeId,
+    accept_history_loss: bool = options.flag(
+        "--accept-history-loss", "Remove the node even if no other node has all of its history."
+    ),
+    wait_s: float = options.duration("--wait", "How long to wait until the node has lost its vote.", default=15.0),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Removes a node, and waits until it has lost its vote. Then you can switch it off.
+
+    The exit code is 1 if the removal is refused, and 3 if the node still has its vote after --wait.
+    """
+    from cli.commands.operating.removal import why_history_is_needed, why_still_voting
+
+    async def remove(client: RaftbookClient) -> Json:
+        cluster: Json = dict(await client.cluster())
+        if "shards" in cluster:
+            raise WrongUsageError("a gateway has no nodes of its own; run this at a node of the shard")
+        if not accept_history_loss and (reason := await why_history_is_needed(client, cluster, node_id)):
+            return {"status": "rejected", "detail": reason}
+        report = await _submit(client, {"op": "remove_node", "node_id": node_id})
+        if report["status"] == "accepted" and (
+            reason := await why_still_voting(client, cluster, node_id, wait_s=wait_s)
+        ):
+            raise OutcomeUnknownError(
+                f"{node_id} is leaving, but may still have its vote: {reason}. Do not switch it off yet. It stops by "
+                "itself when it has lost its vote; run this again to wait for that"
+            )
+        return report
+
+    _show_change(talk(access, remove), output, lambda _: f"{node_id} is removed. You can switch it off.")
+
+
+async def _submit(client: RaftbookClient, command: CommandLike) -> Json:
+    try:
+        return dict(await client.submit(command))
+    except OutcomeUnknownError as error:
+        raise OutcomeUnknownError(
+            f"{await why_no_quorum(client) or 'nobody has confirmed it in time'}. It may still happen when a majority "
+            "runs again; `raftbook cluster status` shows it"
+        ) from error
+
+
+def _show_change(report: Mapping[str, Any], output: OutputFormat | None, told: Callable[[Json], str]) -> None:
+    """Says what the command changed, or why it was refused."""
+    if report["status"] == "rejected":
+        reason = report.get("reason")
+        if reason == Reason.UNKNOWN_NODE.value:
+            tell("there is no such node; `raftbook cluster status` shows all nodes")
+        else:
+            tell(str(report.get("detail", reason)))
+        raise typer.Exit(ExitCode.FAILED)
+    print_result(dict(report), output, told)

@@ -1,0 +1,324 @@
+"""Adds this machine to a running cluster, and writes what its node needs: a configuration and certificates.
+
+Everything that can go wrong on this machine is checked before the cluster hears of the node.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shutil
+import socket
+import time
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from http import HTTPStatus
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+
+import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from cli.display.errors import start_command
+from raftbook.config.cluster import Config, NodeConfig, is_loopback, parse_address
+from raftbook.config.cluster_file import dumps, load_config, parse_config
+from raftbook.errors import (
+    AddressInUseError,
+    CertificateError,
+    DataFolderError,
+    InvalidKeyError,
+    ProblemError,
+    RaftbookError,
+    StorageFullError,
+    UnreachableError,
+)
+from raftbook.listening import ListenAddress
+from raftbook.security import certificates
+from raftbook.security.certificate_files import CertificateFolder, read_certificates
+from raftbook.security.join_tokens import INCOMPLETE, PREFIX, parse_token
+
+if TYPE_CHECKING:
+    from cli.common.access import Access
+    from raftbook.client import RaftbookClient
+
+MOST_CLOCK_DIFFERENCE_S: Final = 5.0
+FIRST_PEER_PORT: Final = 7101
+FIRST_API_PORT: Final = 8101
+PORTS_TRIED: Final = 1000
+READ_WAIT_S: Final = 5.0
+
+
+class Wish(NamedTuple):
+    """What the user said of the new node. None: choose. `invitation` is that of a token."""
+
+    folder: Path
+    node_id: str | None = None
+    peer_address: str | None = None
+    api_address: str | None = None
+    invitation: str | None = None
+
+
+class RefusedError(RaftbookError):
+    """The node cannot join the cluster as it is."""
+
+
+class Prepared(NamedTuple):
+    """What a node needs to start."""
+
+    node_id: str
+    config_file: Path
+
+
+async def join_cluster(client: RaftbookClient, wish: Wish) -> Prepared:
+    """Adds a node to the cluster, and writes its files. Then it only has to be started.
+
+    Raises a RaftbookError that says what to do. Nothing has changed then, or the message says so.
+    """
+    try:
+        cluster = cast("Mapping[str, Any]", await client.cluster())
+    except UnreachableError as error:
+        tried = ", ".join(f"{url} ({reason})" for url, reason in error.reasons.items())
+        raise UnreachableError(
+            f"no node answers at {tried}; give the URL of a node that runs. Other machines reach a node only if it has "
+            "TLS and keys, and an address of the network",
+            error.reasons,
+        ) from error
+    if "shards" in cluster:
+        raise RefusedError(f"{client.url} is a gateway to several clusters; give the URL of a node")
+    _check_clock(client)
+    inviter, invitation = await _invitation(client)
+    # Who repeats the command after a restart wants the node that this folder has, not one more.
+    stopped = (node["id"] for node in cluster["nodes"] if not node["reachable"])
+    own_id = next((node_id for node_id in stopped if (wish.folder / f"{node_id}.toml").exists()), None)
+    node_id = wish.node_id or own_id or invitation["node_id"]
+    old = next((node for node in cluster["nodes"] if node["id"] == node_id), None)
+    if old is not None and old["reachable"]:
+        raise RefusedError(f"{node_id} is running, at {old['peer_address']}; leave out --id to get a free one")
+    config_file = wish.folder / f"{node_id}.toml"
+    shared = parse_config(invitation["configuration"], file=f"the configuration from {inviter.url}", environ={})
+    _check_folder(wish.folder, config_file, node_id, shared)
+    taken = {node[key] for node in cluster["nodes"] if node is not old for key in ("peer_address", "api_address")}
+    config = _own_config(wish, node_id, shared, old, taken)
+    text = dumps(config)
+    parse_config(text, file=f"the configuration of {node_id}", environ={})  # Checks the addresses.
+    own = config.node(node_id)
+    files = _Certificates(wish.folder / "certs", own, invitation) if config.security.has_tls else None
+    command = {"op": "add_node", "node_id": node_id, "peer_address": own.peer_address, "api_address": own.api_address}
+    if wish.invitation is not None:
+        command["invitation"] = wish.invitation
+    elif old is None:
+        # Without an invitation, the command would move a node that another machine has added under this id meanwhile.
+        command["invitation"] = secrets.token_hex(8)
+    report = await client.submit(command)
+    if report["status"] == "rejected":
+        if wish.node_id is None:
+            _, latest = await _invitation(client)
+            if latest["node_id"] != node_id:  # Another machine has joined meanwhile, and taken the id.
+                return await join_cluster(client, wish)
+        raise RefusedError(f"{node_id} cannot join: {report.get('detail') or report.get('reason')}")
+    try:
+        if files is not None:
+            await files.obtain(inviter, at_least=client.log_index)
+        written = config_file.with_suffix(".new")
+        written.write_text(text, encoding="utf-8")
+        written.replace(config_file)
+    except (OSError, RaftbookError) as error:
+        raise RefusedError(
+            f"{node_id} belongs to the cluster now, but its files are incomplete: {error}; run the command again with "
+            f"--id {node_id}"
+        ) from error
+    return Prepared(node_id, config_file)
+
+
+def _check_clock(client: RaftbookClient) -> None:
+    ahead_s = (time.time_ns() - client.log_time_now) / 1e9
+    if abs(ahead_s) > MOST_CLOCK_DIFFERENCE_S:
+        where = "ahead of" if ahead_s > 0 else "behind"
+        raise RefusedError(
+            f"the clock of this machine is {abs(ahead_s):,.0f} s {where} the cluster's; correct it (chrony, ntp), then "
+            "run this again"
+        )
+
+
+async def _invitation(client: RaftbookClient) -> tuple[RaftbookClient, Mapping[str, Any]]:
+    """The answer of a node that can sign certificates, if there is one and they are needed; and a client for it."""
+    found: list[tuple[RaftbookClient, Mapping[str, Any]]] = []
+    newest = {"at_least": str(client.log_index)}
+    for url in client.urls:
+        node = client.at(url)
+        try:
+            answer = await node.get("/v1/cluster/invitation", newest, wait_s=READ_WAIT_S)
+        except UnreachableError:
+            continue
+        except ProblemError as error:
+            if error.status == HTTPStatus.SERVICE_UNAVAILABLE:
+                continue  # It is behind the others.
+            if error.code != "no_such_endpoint":
+                raise
+            raise RefusedError(f"{url} runs a release that takes no new nodes; upgrade the cluster first") from error
+        invitation = cast("Mapping[str, Any]", answer.document)
+        found.append((node, invitation))
+        if invitation["signs_certificates"] or invitation["ca_certificate"] is None:
+            return found[-1]
+    if not found:
+        raise UnreachableError(f"no node answers any more at {', '.join(client.urls)}; try again")
+    return found[0]
+
+
+def _check_folder(folder: Path, config_file: Path, node_id: str, shared: Config) -> None:
+    """Creates the folder, which shows whether it can be written."""
+    data = folder / node_id
+    needed_bytes = shared.limits.storage_reserve_bytes
+    if config_file.exists():
+        found, wanted = load_config(config_file, {}).cluster.name, shared.cluster.name
+        if found != wanted:
+            raise DataFolderError(
+                f"{config_file} is for a node of cluster {found}, but you join {wanted}; give another --data-dir, such "
+                f"as {folder / wanted}"
+            )
+        again = start_command(config_file, node_id)
+        raise DataFolderError(
+            f"{config_file} exists already; start its node with `{again}`, or give another --data-dir"
+        )
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        if data.exists() and any(data.iterdir()):
+            raise DataFolderError(f"{data} has files of an earlier node; move them away, or give another --data-dir")
+        free_bytes = shutil.disk_usage(folder).free
+    except OSError as error:
+        raise DataFolderError(f"{folder} cannot be used ({error.strerror}); give another --data-dir") from error
+    if free_bytes < needed_bytes:
+        raise StorageFullError(
+            f"the disk of {folder} has {free_bytes >> 20:,} MiB left, but a node needs {needed_bytes >> 20:,} MiB; "
+            "make room, or give another --data-dir"
+        )
+
+
+def read_authority(file: Path) -> bytes:
+    """The CA's certificate, for a token."""
+    (certificate, *_) = read_certificates(file, remedy="give the ca.pem of the cluster with --ca-file")
+    return certificate.public_bytes(Encoding.DER)
+
+
+@contextmanager
+def first_contact(access: Access) -> Iterator[tuple[Access, str | None]]:
+    """The access of a machine that may have nothing but a token, and the token's invitation.
+
+    The token holds the certificate of the CA, so the machine talks to nobody else.
+    """
+    key = access.api_key or ""
+    if not key.startswith(PREFIX):
+        yield access, None
+        return
+    token = parse_token(key)
+    if access.ca_file is not None or token.authority is None:  # The user names the CA, or there is no TLS.
+        yield access, token.invitation
+        return
+    try:
+        authority = x509.load_der_x509_certificate(token.authority)
+    except ValueError as error:
+        raise InvalidKeyError(INCOMPLETE) from error
+    with NamedTemporaryFile(suffix=".pem") as file:
+        file.write(authority.public_bytes(Encoding.PEM))
+        file.flush()
+        yield access._replace(ca_file=Path(file.name)), token.invitation
+
+
+def _own_config(
+    wish: Wish, node_id: str, shared: Config, old: Mapping[str, Any] | None, taken: Collection[str]
+) -> Config:
+    """`old` is what the cluster knows of a node that comes back. It keeps its addresses if they are this machine's."""
+    host = _own_host(shared)
+    number = re.search(r"[0-9]{1,3}\Z", node_id)
+    offset = int(number[0]) - 1 if number and is_loopback(host) else 0
+
+    def choose(key: str, given: str | None, first_port: int) -> str:
+        option = f"--{key.replace('_', '-')}"
+        if given in taken:
+            raise RefusedError(f"{given} is an address of another node; give another {option}")
+        if given is not None:
+            callers = "peers" if key == "peer_address" else "clients"
+            ListenAddress(*parse_address(given), callers, option, f"node {node_id}").bind().close()
+            return given
+        ports = range(first_port + offset, first_port + offset + PORTS_TRIED)
+        wanted = [f"{host}:{port}" for port in ports]
+        if old is not None:
+            wanted.insert(0, old[key])
+        for address in wanted:
+            if address not in taken:
+                with suppress(RaftbookError):
+                    ListenAddress.for_peers("", parse_address(address)).bind().close()
+                    return address
+        raise AddressInUseError(f"no port from {ports[0]} to {ports[-1]} is free on {host}; give {option}")
+
+    votes = node_id in {node.id for node in shared.nodes}
+    own = NodeConfig(
+        id=node_id,
+        peer_address=choose("peer_address", wish.peer_address, FIRST_PEER_PORT),
+        api_address=choose("api_address", wish.api_address, FIRST_API_PORT),
+        joins=not votes,
+    )
+    return msgspec.structs.replace(
+        shared,
+        cluster=msgspec.structs.replace(shared.cluster, data_dir=str(wish.folder.resolve())),
+        nodes=(*(node for node in shared.nodes if node.id != node_id), own),
+    )
+
+
+def _own_host(shared: Config) -> str:
+    """The address of this machine towards the other nodes."""
+    for node in shared.nodes:
+        if not is_loopback(node.peer.host):
+            try:
+                family, _, _, _, target = socket.getaddrinfo(*node.peer, type=socket.SOCK_DGRAM)[0]
+                with socket.socket(family, socket.SOCK_DGRAM) as route:
+                    route.connect(target)  # Sends nothing.
+                    host = str(route.getsockname()[0])
+            except OSError as error:
+                raise RefusedError(
+                    f"this machine cannot reach {node.id} at {node.peer_address} ({error.strerror}); correct its "
+                    "network or DNS, then run this again"
+                ) from error
+            return f"[{host}]" if ":" in host else host
+    return "127.0.0.1"
+
+
+class _Certificates:
+    """The files of the new node: those that an operator has put there, or new ones, signed by a node of the cluster.
+
+    Raises CertificateError if there are none and no node can sign any.
+    """
+
+    def __init__(self, path: Path, node: NodeConfig, invitation: Mapping[str, Any]) -> None:
+        self._folder = CertificateFolder(path)
+        self._node_id = node_id = node.id
+        self._authority = x509.load_pem_x509_certificate(invitation["ca_certificate"].encode())
+        self._is_there = self._folder.key_file(node_id).exists()
+        authority_file = self._folder.certificate_file("ca")
+        if authority_file.exists():
+            (found, *_) = read_certificates(authority_file, remedy="give another --data-dir")
+            if found.public_key() != self._authority.public_key():
+                raise CertificateError(f"{authority_file} is the CA of another cluster; give another --data-dir")
+        if not self._is_there and not invitation["signs_certificates"]:
+            raise CertificateError(
+                "no node of the cluster can sign a certificate. Where the CA's key is, run `raftbook certs node "
+                f"{node_id} --host {node.api.host}`, copy ca.pem, {node_id}.pem and {node_id}.key to {path} on this "
+                f"machine, and run this again with --id {node_id}"
+            )
+
+    async def obtain(self, node: RaftbookClient, *, at_least: int) -> None:
+        """Asks `node` for the certificate, if it is not there. The private key does not leave this machine.
+
+        At the log index `at_least`, the log names the new node.
+        """
+        if self._is_there:
+            return
+        key = certificates.new_key()
+        path = f"/v1/cluster/nodes/{self._node_id}/certificate"
+        request = certificates.new_request(key).decode()
+        answer = await node.get(path, {"request": request, "at_least": str(at_least)}, wait_s=READ_WAIT_S)
+        pem = cast("Mapping[str, str]", answer.document)["certificate"]
+        issued = certificates.Issued(x509.load_pem_x509_certificate(pem.encode()), key)
+        self._folder.keep(self._node_id, issued, self._authority)

@@ -1,0 +1,233 @@
+"""`raftbook node …`: runs a node, rebuilds it if its files are damaged, or lets it go on without the others."""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from cli.common import completion, options
+from cli.common.access import Access, talk
+from cli.display.errors import WrongUsageError, start_command, tell
+from cli.display.output import print_result, wants_table
+
+if TYPE_CHECKING:
+    from raftbook.config.cluster import Config
+    from raftbook.maintenance.rejoin import Rejoin
+    from raftbook.node.service import NodeService
+
+app = typer.Typer(help="Run a node, add one to a cluster, or rebuild one from its peers.", no_args_is_help=True)
+
+
+ConfigFile = Annotated[
+    str,
+    options.text(
+        "--config",
+        "FILE",
+        "The cluster's TOML file, or the name of an included one, such as local-3.",
+        autocompletion=completion.configs,
+        default=...,
+    ),
+]
+NodeId = Annotated[
+    str,
+    options.text(
+        "--id", "ID", "The id of this node in the configuration.", autocompletion=completion.node_ids, default=...
+    ),
+]
+DataDir = Annotated[
+    Path | None,
+    options.text(
+        "--data-dir", "DIR", "The folder for the nodes' data, instead of data_dir in the configuration.", default=...
+    ),
+]
+
+
+@app.command()
+def start(
+    config: ConfigFile,
+    node_id: str | None = options.text(
+        "--id",
+        "ID",
+        "The id of this node in the configuration. Not needed if it has only one node.",
+        autocompletion=completion.node_ids,
+    ),
+    data_dir: DataDir = None,
+    output: options.Output = None,
+) -> None:
+    """Runs one node until SIGTERM or Ctrl-C. It answers all open requests before it stops."""
+    from raftbook.process.node import run
+
+    loaded = _loaded(config)
+    own_id = _only_node(loaded) if node_id is None else node_id
+
+    def announce(_: NodeService) -> bool:
+        if wants_table(output):  # Programs find the address in the log, on standard error.
+            print(f"{own_id} is running. Open {loaded.url(own_id)}/, or press Ctrl-C to stop it.", flush=True)
+        return True
+
+    raise typer.Exit(run(loaded, own_id, data_dir, until=announce, stays=True))
+
+
+def _only_node(config: Config) -> str:
+    ids = [node.id for node in config.nodes]
+    if len(ids) > 1:
+        raise WrongUsageError(f"cluster {config.cluster.name} has the nodes {', '.join(ids)}; name this one with --id")
+    return ids[0]
+
+
+def _loaded(config: str | Path) -> Config:
+    from raftbook.config.cluster_file import load_config
+
+    return load_config(config, os.environ)
+
+
+@app.command()
+@options.grouped
+def join(
+    *,
+    url: str = typer.Argument(metavar="URL", help="The address of any node of the cluster."),
+    node_id: str | None = options.text("--id", "ID", "The id of the new node. Default: the next free one."),
+    peer_address: str | None = options.text(
+        "--peer-address", "HOST:PORT", "Where the other nodes reach it. Default: a free port."
+    ),
+    api_address: str | None = options.text(
+        "--api-address", "HOST:PORT", "Where clients reach it. Default: a free port."
+    ),
+    data_dir: Path = options.text(
+        "--data-dir", "DIR", "The folder for its data, configuration and certificates.", default=Path("data")
+    ),
+    credentials: Annotated[dict[str, Any], options.Group(dict, options.group_of(Access).options[1:])],
+    output: options.Output = None,
+) -> None:
+    """Adds this machine to a running cluster, and runs the new node until SIGTERM or Ctrl-C.
+
+    The node gets the whole order book and takes orders, but it has no vote until you promote it. With the --id of a
+    node that is gone, this machine takes its place.
+    """
+    from cli.commands.operating.joining import Wish, first_contact, join_cluster
+    from raftbook.process.node import require_assertions, run
+
+    require_assertions()
+    with first_contact(Access(url, **credentials)) as (access, invitation):
+        wish = Wish(data_dir, node_id, peer_address, api_address, invitation)
+        node = talk(access, lambda client: join_cluster(client, wish))
+    config = _loaded(node.config_file)
+    way_in = _way_back(node.node_id, voters=1, timeout_s=float("inf"))
+
+    def has_joined(service: NodeService) -> bool:
+        if not way_in.watch(service, time.monotonic()):
+            return False
+        url, again = config.url(node.node_id), start_command(node.config_file, node.node_id)
+        promote = f"raftbook cluster promote {node.node_id} --url {url}"
+        told = (
+            f"{node.node_id} belongs to cluster {config.cluster.name}. Open {url}/, or press Ctrl-C to stop it.\n"
+            f"Start it again:\n  {again}"
+        )
+        if config.node(node.node_id).joins:
+            where = ", where you have an admin key" if config.security.require_keys else ""
+            told += f"\nGive it a vote{where}:\n  {promote}"
+        if service.cluster_id is not None:
+            told += (
+                "\nAdd this to [cluster] in the configuration of the founders, so that none founds another cluster "
+                f'after it has lost its disk:\n  id = "{service.cluster_id}"'
+            )
+        found = {"node": node.node_id, "url": url, "cluster_id": service.cluster_id, "next": again, "promote": promote}
+        print_result(found, output, lambda _: told)
+        return True
+
+    raise typer.Exit(run(config, node.node_id, None, until=has_joined, stays=True))
+
+
+@app.command()
+def rebuild(
+    config: ConfigFile,
+    node_id: NodeId,
+    data_dir: DataDir = None,
+    rejoin: bool = options.flag(
+        "--rejoin/--no-rejoin", "Rebuild the node at once, or only move its files.", default=True
+    ),
+    timeout_s: float = options.duration(
+        "--timeout-s", "Give up after this many seconds without a leader.", default=30.0
+    ),
+    output: options.Output = None,
+) -> None:
+    """Moves the files of a stopped node aside and rebuilds it from its peers.
+
+    Nothing is deleted. The node runs inside this command until it has caught up, then stops. Without a majority of its
+    peers it stops as well, and is rebuilt when you start it while they run.
+    """
+    from raftbook.maintenance.repair import count_voters, set_aside
+    from raftbook.process.node import require_assertions
+
+    require_assertions()
+    loaded = _loaded(config)
+    aside = set_aside(loaded, node_id, data_dir)
+    again = start_command(config, node_id, data_dir)
+    tell(f"{node_id}: moved its files to {aside}")
+    rejoined_at = _rejoin(loaded, node_id, data_dir, count_voters(loaded, aside), timeout_s) if rejoin else None
+    if rejoined_at is not None:
+        told = f"{node_id} is rebuilt, with the state at index {rejoined_at}. Start it:\n  {again}"
+    else:
+        told = f"{node_id} has no data. Start it while its peers run, and they rebuild it:\n  {again}"
+    found = {"node": node_id, "set_aside": str(aside), "rejoined": rejoined_at is not None}
+    print_result({**found, "applied_index": rejoined_at, "next": again}, output, lambda _: told)
+
+
+def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
+    """Tells how far the node is. These messages replace its log."""
+    from raftbook.logs import LEVEL_VARIABLE
+    from raftbook.maintenance.rejoin import Rejoin
+
+    os.environ.setdefault(LEVEL_VARIABLE, "warning")
+    return Rejoin(voters, timeout_s=timeout_s, tell=lambda step: tell(f"{node_id}: {step}"))
+
+
+def _rejoin(config: Config, node_id: str, data_dir: Path | None, voters: int, timeout_s: float) -> int | None:
+    """Runs the node until it has caught up. Returns the index of its state, or None if it was stopped before."""
+    from raftbook.process.node import run
+
+    way_back = _way_back(node_id, voters=voters, timeout_s=timeout_s)
+    run(config, node_id, data_dir, until=lambda service: way_back.watch(service, time.monotonic()))
+    if way_back.is_done:
+        return way_back.applied_index
+    tell(f"{node_id}: stopped while {way_back.phase.value}; it continues when you start it while its peers run")
+    return None
+
+
+@app.command()
+def recover(
+    config: ConfigFile,
+    node_id: NodeId,
+    data_dir: DataDir = None,
+    accept_loss: bool = options.flag("--accept-loss", "Go on without the entries that only the lost nodes had."),
+    output: options.Output = None,
+) -> None:
+    """Lets a stopped node continue the cluster alone, after the disks of a majority are lost.
+
+    The node gets the only vote and keeps its whole book. The cluster gets a new id, so nodes with old disks stay out.
+    The command is refused while a majority answers. Without --accept-loss, nothing is changed, and you see up to where
+    the node has the log.
+    """
+    from raftbook.maintenance.repair import vote_alone
+    from raftbook.process.node import require_assertions
+
+    require_assertions()
+    loaded = _loaded(config)
+    last_index, cluster_id = vote_alone(loaded, node_id, data_dir, accept_loss=accept_loss)
+    if not accept_loss:
+        raise WrongUsageError(
+            f"{node_id} has the log up to entry {last_index}. If it goes on alone, all later entries are lost, and "
+            "every other node has to join again with an empty folder. If you accept this, add --accept-loss"
+        )
+    again = start_command(config, node_id, data_dir)
+    told = (
+        f"{node_id} has the only vote, and the log up to entry {last_index}. The cluster has the new id "
+        f"{cluster_id}. Start the node:\n  {again}\n"
+        f"Then remove each lost node:\n  raftbook cluster remove-node ID"
+    )
+    found = {"node": node_id, "last_index": last_index, "cluster_id": cluster_id, "next": again}
+    print_result(found, output, lambda _: told)

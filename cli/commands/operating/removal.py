@@ -1,0 +1,83 @@
+"""What `raftbook cluster remove-node` checks before it removes a node, and what it waits for afterwards."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import TYPE_CHECKING, Final
+
+from raftbook.client.histories import NodeHistory, ask_histories, lost_with
+from raftbook.client.verification import clients_of
+from raftbook.errors import ProblemError, UnreachableError
+from raftbook.vocabulary.types import MAX_INTEGER
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cli.display.tables import Json
+    from raftbook.client import RaftbookClient
+
+HISTORY_WAIT_S: Final = 3.0
+_READ_WAIT_S: Final = 2.0
+_LOOK_AGAIN_S: Final = 0.2
+
+
+async def why_history_is_needed(client: RaftbookClient, cluster: Json, node_id: str) -> str:
+    """Why the node should stay. Empty if the other nodes have all of its history."""
+    members = {node["id"]: node for node in cluster["nodes"]}
+    if node_id not in members or len(members) == 1:
+        return ""  # It is removed already, or the exchange refuses.
+    nodes = clients_of(client, [node for node in members.values() if node["reachable"]])
+    index = max(node["applied_index"] or 0 for node in members.values())
+    histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S)
+    absent = NodeHistory(node_id, "unknown", problem="it is unreachable")
+    leaving = next((history for history in histories if history.node_id == node_id), absent)
+    return refusal(leaving, [history for history in histories if history is not leaving])
+
+
+def refusal(leaving: NodeHistory, others: Sequence[NodeHistory]) -> str:
+    """The message that refuses to remove a node, if a part of the history would be lost with it. Otherwise empty."""
+    lost = lost_with(leaving, others)
+    if not lost:
+        return ""
+    parts = " and ".join(f"from {first:,} " + ("on" if last == MAX_INTEGER else f"to {last:,}") for first, last in lost)
+    node_id, silent = leaving.node_id, [other.node_id for other in others if other.problem is not None]
+    if leaving.state == "unknown":
+        advice = f"{node_id} does not answer. Start it if it is down, wait"
+    else:
+        advice = f"Keep {node_id} running"
+    return (
+        f"{node_id} was not removed: it {'is' if leaving.problem is None else 'may be'} the only node that has the "
+        f"history of the log indexes {parts}"
+        + (f" (the history of {', '.join(silent)} does not answer yet)" if silent else "")
+        + f". {advice} until `raftbook verify` exits with 0, and run this again. To give up this part of "
+        "the history, add --accept-history-loss"
+    )
+
+
+async def why_still_voting(client: RaftbookClient, cluster: Json, node_id: str, *, wait_s: float) -> str:
+    """Waits until a removed node has lost its vote for good. Returns what is missing; empty if nothing is.
+
+    The read goes through the log. So a list of voters that was under way before the removal is in the answer.
+    """
+    others = [node for node in cluster["nodes"] if node["id"] != node_id and node["reachable"]]
+    parameters = {"consistency": "linearizable", "wait_s": str(_READ_WAIT_S)}
+    give_up_at = time.monotonic() + wait_s
+    reason = "no other node answers"
+    while True:
+        # The leader comes last, since only it says what it waits for.
+        for node in clients_of(client, sorted(others, key=lambda node: node["id"] == cluster["leader"])).values():
+            try:
+                told = (await node.get("/v1/cluster", parameters, wait_s=_READ_WAIT_S)).document
+            except (UnreachableError, ProblemError):
+                continue
+            assert isinstance(told, dict)
+            if "voters" not in told:
+                reason = "an older release does not tell who votes"
+            elif node_id not in told["voters"]:
+                return ""
+            else:
+                reason = told.get("next_vote", "the leader has yet to take it away")
+        if time.monotonic() >= give_up_at:
+            return reason
+        await asyncio.sleep(_LOOK_AGAIN_S)

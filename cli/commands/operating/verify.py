@@ -1,0 +1,80 @@
+"""`raftbook verify`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.display.errors import ExitCode, tell
+from cli.display.output import print_result
+from cli.display.render import verification_table
+
+if TYPE_CHECKING:
+    from raftbook.client.verification import Verification
+
+app = typer.Typer()
+
+
+@app.command()
+@options.grouped
+def verify(*, access: Access, output: options.Output = None) -> None:
+    """Checks that all nodes have the same state and the same history, up to one log index.
+
+    The exit code is 1 if a node differs, runs twice or belongs to another cluster, if a history is catching up or lacks
+    what another one has, or if fewer than two nodes of a cluster could be compared.
+    """
+    verification = talk(access, lambda client: client.verify())
+    document = {
+        "agree": verification.agree,
+        "index": verification.compared_index,
+        "nodes": [node._asdict() for node in verification.nodes],
+        "odd": verification.odd,
+        "missing": verification.missing,
+        "histories": [{**one._asdict(), "complete_from": one.complete_from} for one in verification.histories],
+        "odd_histories": verification.odd_histories,
+        "unfinished_histories": verification.unfinished_histories,
+    }
+    print_result(document, output, lambda _: verification_table(verification))
+    for sentence in advice_after(verification):
+        tell(sentence)
+    if not verification.agree:
+        raise typer.Exit(ExitCode.FAILED)
+
+
+def advice_after(verification: Verification) -> list[str]:
+    """What to do about nodes that differ or could not be compared. Pure."""
+    if not verification.nodes:
+        return ["a gateway has no nodes to compare; run this at a node of each shard"]
+    foreign = [node.node_id for node in verification.nodes if node.problem_code == "wrong_cluster"]
+    missing = [node_id for node_id in verification.missing if node_id not in foreign]
+    sentences = list({sentence: None for node in verification.nodes for sentence in node.kept_out})
+    if foreign:
+        sentences.append(
+            f"not compared: {', '.join(foreign)}; a node of another cluster answers at this address, so correct "
+            "api_address in the configuration, or stop the other cluster"
+        )
+    if missing:
+        sentences.append(f"not compared: {', '.join(missing)}; repair or start these nodes, then run this again")
+    if verification.odd:
+        sentences.append(
+            f"the state of {', '.join(verification.odd)} differs at index {verification.compared_index}; keep a copy "
+            "of its data folder for the analysis, and rebuild the node with `raftbook node rebuild`"
+        )
+    if verification.odd_histories and not verification.odd:
+        sentences.append(
+            f"the history of {', '.join(verification.odd_histories)} differs; stop the node whose history is wrong, "
+            "move its folder history/ away, and start it again. It then gets the history of the other nodes"
+        )
+    for history in verification.histories:
+        if history.problem is not None:
+            sentences.append(f"the history of {history.node_id} was not compared: {history.problem.partition(';')[0]}")
+        elif history.node_id in verification.unfinished_histories:
+            sentences.append(f"the history of {history.node_id} lacks a part that another node has")
+        elif history.state != "ready":
+            sentences.append(f"the history of {history.node_id} was not compared, since it runs an older release")
+    if verification.unfinished_histories:
+        sentences.append("histories catch up by themselves; keep all nodes running, and run this again")
+    return sentences

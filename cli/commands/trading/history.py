@@ -1,0 +1,145 @@
+"""`raftbook fills` and `raftbook history export`."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.common.diagnosis import of_account, warn_of_account
+from cli.display.errors import WrongUsageError, tell
+from cli.display.output import print_result
+from cli.display.render import FILLS
+from cli.display.spreadsheet import COLUMNS, FILL_COLUMNS, STANDARD_OUTPUT, Format, exporter_for, format_of, print_rows
+from cli.display.tables import FittingTable
+
+app = typer.Typer()
+history_app = typer.Typer(help="Export what happened: fills, ended orders, trades and transfers.", no_args_is_help=True)
+
+
+Since = Annotated[
+    int | None,
+    options.text(
+        "--from",
+        "TIME",
+        "From this time on, such as 2026-11-30T16:00:00Z or 2026-11-30 (UTC).",
+        parser=options.bound,
+        default=...,
+    ),
+]
+Until = Annotated[
+    int | None,
+    options.text(
+        "--to", "TIME", "Before this time. A date means the start of that day.", parser=options.bound, default=...
+    ),
+]
+OfAccount = Annotated[str | None, options.text("--account", "ACCOUNT", "Only this account.", default=...)]
+
+
+@app.command()
+@options.grouped
+def fills(
+    *,
+    account: OfAccount = None,
+    symbol: options.SymbolFilter = None,
+    order_id: int | None = options.number("--order-id", "Only this order, by the exchange's number."),
+    from_time: Since = None,
+    to_time: Until = None,
+    limit: int = options.number("--limit", "List at most this many, up to 10000.", default=100),
+    read: options.Read,
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Lists what the orders of an account traded: price, fee, maker or taker. The newest comes first.
+
+    `raftbook history export` has all of them.
+    """
+    found = talk(
+        access,
+        lambda client: of_account(
+            client,
+            account,
+            client.fills(
+                account=account,
+                symbol=symbol,
+                order_id=order_id,
+                from_time=from_time,
+                to_time=to_time,
+                limit=limit,
+                **read._asdict(),
+            ),
+        ),
+    )
+    _tell_gap(found.complete_from)
+    _tell_empty_period(from_time, to_time)
+    print_result(found, output, partial(FittingTable, "fills", FILLS), partial(print_rows, FILL_COLUMNS))
+
+
+@history_app.command()
+@options.grouped
+def export(
+    *,
+    file: Path = typer.Argument(metavar="FILE", help="Where to write. - is standard output.", default=STANDARD_OUTPUT),
+    what: str = options.choice("--what", list(COLUMNS), "orders: those that have ended.", default="fills"),
+    file_format: str | None = options.choice(
+        "--format",
+        [member.value for member in Format],
+        "Default: what the name of the file ends with, otherwise csv. parquet needs `pip install pyarrow`.",
+    ),
+    account: OfAccount = None,
+    symbol: options.SymbolFilter = None,
+    from_time: Since = None,
+    to_time: Until = None,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Writes the history to a file for pandas, a spreadsheet or a database, the oldest first."""
+    from cli.display.output import progress_bar
+
+    if what == "transfers" and symbol is not None:
+        raise WrongUsageError("transfers have no symbol; leave out --symbol")
+    if what == "trades" and account is not None:
+        raise WrongUsageError("trades are of two accounts; use --what fills with --account")
+
+    chosen = format_of(file, Format(file_format) if file_format else None)
+    is_unknown_account = False
+    with (
+        exporter_for(file, chosen, what, may_replace=lambda: not is_unknown_account) as write,
+        progress_bar(f"exporting {what}", None) as advance,
+    ):
+
+        async def write_all(client: Any) -> tuple[int, int]:
+            nonlocal is_unknown_account
+            rows = complete_from = 0
+            pages = client.history(what, account=account, symbol=symbol, from_time=from_time, to_time=to_time)
+            async for page in pages:
+                rows += len(page)
+                # Pages may come from different nodes, and each node may miss something else.
+                complete_from = max(complete_from, page.complete_from or 0)
+                for row in page:
+                    write(row)
+                    advance()
+            if not rows:
+                is_unknown_account = await warn_of_account(client, account)
+            return rows, complete_from
+
+        rows, complete_from = talk(access, write_all)
+    _tell_gap(complete_from)
+    _tell_empty_period(from_time, to_time)
+    if file != STANDARD_OUTPUT:
+        found = {"file": str(file), "rows": rows, "complete_from": complete_from}
+        print_result(found, output, lambda _: f"{rows:,} {what} are in {file}")
+
+
+def _tell_empty_period(from_time: int | None, to_time: int | None) -> None:
+    if from_time is not None and to_time is not None and from_time >= to_time:
+        tell("warning: the period is empty, since --to is not later than --from; for one day, give the next as --to")
+
+
+def _tell_gap(complete_from: int | None) -> None:
+    if complete_from:
+        tell(f"this node does not know everything from before log index {complete_from}; another node may know more")

@@ -1,0 +1,81 @@
+"""`raftbook balances`, `deposit`, `withdraw`, `transfer` and `asset …`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.common.diagnosis import of_account
+from cli.common.submission import submits
+from cli.display.output import print_result
+from cli.display.render import ASSETS, BALANCES
+from cli.display.spreadsheet import BALANCE_COLUMNS, print_rows
+from cli.display.tables import FittingTable
+from raftbook.vocabulary.commands import AddAsset, Deposit, Transfer, Withdraw
+
+app = typer.Typer()
+asset_app = typer.Typer(help="Add an asset, or list all assets.", no_args_is_help=True)
+
+TRANSFER: Final = {
+    "amount": "How much, such as 100.25.",
+    "to_account": "The account that gets it.",
+    "reference": "Your id for it. If the outcome is unknown, repeat the command with the same one: it counts once. "
+    "Default: a random one.",
+}
+
+
+@app.command()
+@options.grouped
+def balances(
+    *,
+    account: str | None = options.text("--account", "ACCOUNT", "Only balances of this account."),
+    asset: str | None = options.text("--asset", "ASSET", "Only balances in this asset."),
+    read: options.Read,
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Lists what accounts have: their balance of each asset, and how much of it is free."""
+    found = talk(
+        access,
+        lambda client: of_account(client, account, client.balances(account=account, asset=asset, **read._asdict())),
+    )
+    table = partial(FittingTable, "balances", BALANCES)
+    print_result(found, output, table, partial(print_rows, BALANCE_COLUMNS))
+
+
+submits(
+    app, "deposit amount asset", Deposit, "Adds money that came from outside to the balance of an account.", **TRANSFER
+)
+submits(
+    app,
+    "withdraw amount asset",
+    Withdraw,
+    "Takes money out of the balance of an account. Only what is free can leave.",
+    **TRANSFER,
+)
+submits(
+    app,
+    "transfer amount asset",
+    Transfer,
+    "Moves money from one account to another. Only what is free can leave.",
+    **TRANSFER,
+)
+submits(
+    asset_app,
+    "add asset",
+    AddAsset,
+    "Adds an asset, which accounts can then have: a currency, a coin or a share.",
+    decimals="How many decimals its amounts have. Until the asset is in use, add it again to correct them.",
+)
+
+
+@asset_app.command("list")
+@options.grouped
+def list_(*, read: options.Read, access: Access, output: options.Output = None) -> None:
+    """Lists the assets with their decimals, and how much of each all accounts together can have."""
+    found = talk(access, lambda client: client.assets(**read._asdict()))
+    print_result(found, output, partial(FittingTable, "assets", ASSETS))

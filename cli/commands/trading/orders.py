@@ -1,0 +1,178 @@
+"""`raftbook submit`, `cancel`, `cancel-all`, `cancel-after`, `replace` and `orders`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated, Any, Final
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.common.diagnosis import of_account
+from cli.common.submission import WAIT_S, submit_and_report, submits
+from cli.display.errors import WrongUsageError, option_of
+from cli.display.output import OutputFormat, print_result
+from cli.display.render import ORDERS
+from cli.display.spreadsheet import print_orders
+from cli.display.tables import FittingTable
+from raftbook.vocabulary.commands import CancelAfter, CancelAll, CancelOrder, NewOrder, ReplaceOrder
+from raftbook.vocabulary.types import OrderStatus, Side
+
+app = typer.Typer()
+
+WITH_FILE: Final = ("file", "batch", "from_line", "sheet", "dry_run", "output", *Access._fields)
+"""Parameters of `submit` that go with --file."""
+CHANGES: Final = ("price", "quantity", "stop_price", "display_quantity", "expire_time")
+"""What `replace` can change."""
+ORDER_NAME: Final = {
+    "client_order_id": "The order's id, as the account chose it.",
+    "order_id": "The order's number, as the exchange gave it.",
+    "symbol": "The order's instrument. Needed if several shards have an order with this id.",
+    "account": "The account that the order belongs to.",
+}
+
+Order = Annotated[
+    Any,
+    options.fields_of_command(
+        NewOrder,
+        account="The account that the order belongs to.",
+        client_order_id="Your id for the order. If a submission fails, repeat it with the same id.",
+        order_type="Default: limit. limit and stop_limit need --price; stop and stop_limit need --stop-price.",
+        time_in_force="Time in force. Default: gtc; ioc for a market order, gtd with --expire-time.",
+        post_only="Refuse the order if it would trade at once.",
+        self_trade_prevention="What to do instead of trading with an own order. Default: the instrument's mode.",
+    ),
+]
+Replacement = Annotated[Any, options.fields_of_command(ReplaceOrder, **ORDER_NAME)]
+
+
+@app.command()
+@options.grouped
+def submit(
+    *,
+    context: typer.Context,
+    file: str | None = options.text(
+        "--file", "FILE", "Submit the orders in this file: JSON lines, CSV, Excel, FIX. - reads standard input."
+    ),
+    batch: str | None = options.text(
+        "--batch",
+        "NAME",
+        "With --file: a name for this run. Submit the same file under a new name to enter its orders again.",
+    ),
+    from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
+    sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
+    order: Order,
+    wait: str = options.choice(
+        "--wait",
+        ["committed", "pending"],
+        "committed: wait for the result. pending: return as soon as the node has the order.",
+        default="committed",
+    ),
+    timeout_s: float = options.duration("--timeout", "How many seconds to wait for the result.", default=WAIT_S),
+    dry_run: bool = options.flag("--dry-run", "Submit nothing. Estimate what would happen with the book as it is."),
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Submits one order, or all orders of a file with --file.
+
+    For one order, it prints the report. The exit code is 1 if the order was refused and 3 if the outcome is unknown.
+    In that case submit the order again with the same client order id: it is executed only once.
+
+    For a file, it prints one report per order, in the order of the file, and progress on standard error.
+    """
+    if dry_run and output is OutputFormat.CSV:
+        raise WrongUsageError("--dry-run has no csv output; use -o json or -o table")
+    if file is not None:
+        _check_options_with_file(context)
+        if dry_run:
+            from cli.files.dry_run import dry_run_file
+
+            dry_run_file(file, access=access, output=output, from_line=from_line, sheet=sheet)
+        else:
+            from cli.files.bulk_submission import submit_file
+
+            submit_file(file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet)
+        return
+    if batch is not None or from_line > 1 or sheet is not None:
+        raise WrongUsageError("--batch, --from-line and --sheet need --file; add a file of orders, or leave them out")
+    for name in ("symbol", "side", "quantity") if order["spend"] is None else ("symbol", "side"):
+        if order[name] is None:
+            raise WrongUsageError(f"--{name} is missing; add it, or submit a file of orders with --file")
+    if dry_run:
+        from cli.files.dry_run import dry_run_order
+
+        dry_run_order(order, access=access, output=output)
+    else:
+        wait_s = timeout_s if wait == "committed" else 0.0
+        submit_and_report(NewOrder, order, access=access, output=output, wait_s=wait_s)
+
+
+def _check_options_with_file(context: typer.Context) -> None:
+    """Refuses options that would have no effect, since the file says everything about its orders."""
+    for parameter in context.command.params:
+        source = context.get_parameter_source(parameter.name or "")
+        is_given = source is not None and source.name == "COMMANDLINE"
+        if is_given and parameter.name not in WITH_FILE:
+            raise WrongUsageError(f"{parameter.opts[0]} has no effect with --file; leave it out")
+
+
+submits(app, "cancel", CancelOrder, "Cancels one order, given by --client-order-id or --order-id.", **ORDER_NAME)
+submits(
+    app,
+    "cancel-all",
+    CancelAll,
+    "Cancels all open and untriggered orders of an account.",
+    symbol="Only this instrument.",
+    side="Only this side.",
+)
+submits(
+    app,
+    "cancel-after timeout_s",
+    CancelAfter,
+    """Cancels all orders of an account after some seconds, unless you repeat the command before.
+
+    A trading program that repeats it leaves no orders behind when it fails.
+    """,
+    timeout_s="Up to 86400; 0 switches it off.",
+)
+
+
+@app.command()
+@options.grouped
+def replace(*, order: Replacement, access: Access, output: options.OutputOrCsv = None) -> None:
+    """Changes an open order.
+
+    The order keeps its place in the queue only if nothing but its quantity changes, to a lower one.
+    """
+    if all(order[name] is None for name in CHANGES):
+        raise WrongUsageError(f"nothing to change; give one or more of {', '.join(map(option_of, CHANGES))}")
+    submit_and_report(ReplaceOrder, order, access=access, output=output)
+
+
+@app.command()
+@options.grouped
+def orders(
+    *,
+    account: str | None = options.text("--account", "ACCOUNT", "Only orders of this account."),
+    symbol: options.SymbolFilter = None,
+    side: str | None = options.choice("--side", [side.label for side in Side], "Only this side.", field="side"),
+    status: str = options.choice(
+        "--status",
+        [*(status.label for status in OrderStatus), "all"],
+        "Only orders with this status. open includes stops that have not triggered.",
+        default="open",
+    ),
+    read: options.Read,
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Lists open orders, or orders with another --status."""
+    found = talk(
+        access,
+        lambda client: of_account(
+            client, account, client.orders(account=account, symbol=symbol, side=side, status=status, **read._asdict())
+        ),
+    )
+    title = f"orders: {len(found):,}" if status == "all" else f"{status} orders: {len(found):,}"
+    print_result(found, output, partial(FittingTable, title, ORDERS), print_orders)

@@ -1,0 +1,162 @@
+"""`raftbook watch`: prints a feed as JSON lines. If its node fails, the feed continues at another one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, Literal, cast
+
+import typer
+
+from cli.common import completion, options
+from cli.common.access import Access, talk
+from cli.display.errors import WrongUsageError, tell
+from cli.display.output import OutputFormat, print_json
+
+if TYPE_CHECKING:
+    from raftbook.client import FeedMessage, RaftbookClient
+    from raftbook.client.feed import Feed
+
+app = typer.Typer()
+
+ORDERS: Final = "orders"
+TRADES: Final = "trades"
+BALANCES: Final = "balances"
+CHANNELS: Final = ["book", TRADES, "l3", ORDERS, BALANCES]
+OF_ACCOUNTS: Final = (ORDERS, BALANCES)
+SHORTEST_INTERVAL_MS: Final = 50
+LONGEST_INTERVAL_MS: Final = 10_000
+
+
+def _interval_ms(value: str) -> int:
+    interval_ms = options.whole_number(SHORTEST_INTERVAL_MS)(value)
+    if interval_ms > LONGEST_INTERVAL_MS:
+        raise typer.BadParameter(f"'{value}' is too large; expected at most {LONGEST_INTERVAL_MS}")
+    return interval_ms
+
+
+@app.command()
+@options.grouped
+def watch(
+    *,
+    symbol: str | None = typer.Argument(
+        metavar="[SYMBOL]",
+        autocompletion=completion.symbols,
+        help="The instrument, such as ACME. Optional with --channel orders, and not for balances.",
+        default=None,
+    ),
+    channel: str = options.choice(
+        "--channel",
+        CHANNELS,
+        "book: price levels; trades; l3: every order in the book; orders, balances: those of --account.",
+        default="book",
+    ),
+    account: str | None = options.text("--account", "ACCOUNT", "With --channel orders or balances: the account."),
+    from_sequence: int | None = options.number(
+        "--from-sequence",
+        "Continue after this sequence, the last that you saw, instead of starting with a snapshot.",
+        least=0,
+    ),
+    interval_ms: int | None = options.text(
+        "--interval-ms", "MS", "Send at most one merged update per interval, from 50 to 10000 ms.", parser=_interval_ms
+    ),
+    limit: int | None = options.number("--limit", "Stop after this many messages."),
+    follow: bool = options.flag(
+        "--follow/--no-follow", "Wait for new messages, or stop after the latest one.", default=True
+    ),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Prints a live feed as JSON lines, exactly as nodes send it on the WebSocket /v1/stream.
+
+    If the node fails, the feed continues at another one without a gap or a repeat. Ctrl-C ends it. With --output table,
+    each message is one line of text.
+    """
+    if channel in OF_ACCOUNTS and account is None:
+        raise WrongUsageError(f"--channel {channel} needs an account; add --account")
+    if channel == BALANCES and (symbol is not None or from_sequence is not None):
+        raise WrongUsageError(
+            "each message of --channel balances has all balances; leave out SYMBOL and --from-sequence"
+        )
+    if channel not in OF_ACCOUNTS and symbol is None:
+        raise WrongUsageError(f"missing argument 'SYMBOL'; --channel {channel} needs an instrument")
+    if channel not in OF_ACCOUNTS and account is not None:
+        raise WrongUsageError(
+            f"--account works only with --channel orders and balances; {channel} shows the whole market, so "
+            "leave it out"
+        )
+    if interval_ms is not None and channel in (ORDERS, TRADES):
+        raise WrongUsageError(
+            f"--interval-ms works only with the channels book, l3 and balances; leave it out for {channel}"
+        )
+    if channel == ORDERS and from_sequence is not None and not follow:
+        raise WrongUsageError(
+            "--no-follow does not work with --channel orders and --from-sequence; use --limit, or `raftbook orders`"
+        )
+
+    def subscribe(client: RaftbookClient, from_sequence: int | None) -> Feed:
+        if channel == BALANCES:
+            return client.own_balances(cast("str", account), interval_ms=interval_ms)
+        if channel == ORDERS:
+            return client.own_orders(cast("str", account), symbol=symbol, from_sequence=from_sequence)
+        market = cast("Literal['book', 'l3', 'trades']", channel)
+        return client.feed(market, cast("str", symbol), from_sequence=from_sequence, interval_ms=interval_ms)
+
+    write = _writer(output)
+    talk(access, lambda client: print_feed(client, subscribe, from_sequence, write, limit=limit, follow=follow))
+
+
+async def print_feed(
+    client: RaftbookClient,
+    subscribe: Callable[[RaftbookClient, int | None], Feed],
+    from_sequence: int | None,
+    write: Callable[[FeedMessage], None],
+    *,
+    limit: int | None,
+    follow: bool,
+) -> None:
+    """Prints up to `limit` messages. Without `follow`, stops after the latest one so far."""
+    newest = None
+    if not follow:
+        async with subscribe(client, None) as feed:
+            snapshot = await anext(feed)
+        if from_sequence is None:
+            write(snapshot)
+            return
+        newest = newest_sequence(snapshot)
+        if newest <= from_sequence:
+            return
+    count = resumptions = 0
+    async with subscribe(client, from_sequence) as feed:
+        feed.notify_staleness(lambda: _tell_staleness(feed.stale_since))
+        async for message in feed:
+            if feed.resumptions != resumptions:
+                resumptions = feed.resumptions
+                tell(f"the feed continues at {feed.url} with sequence {message['sequence']}")
+            write(message)
+            count += 1
+            if count == limit or (newest is not None and message["sequence"] >= newest):
+                return
+
+
+def _tell_staleness(since: int | None) -> None:
+    from cli.display.tables import clock_time
+
+    if since is None:
+        tell("the feed is up to date again")
+    else:
+        tell(f"the feed may be out of date since {clock_time(since)} UTC: no node that answers can reach the majority")
+
+
+def newest_sequence(snapshot: FeedMessage) -> int:
+    """The sequence of the latest message so far. The channel `trades` has a message only for each trade."""
+    if snapshot["channel"] == TRADES:
+        return max((trade["sequence"] for trade in snapshot["trades"]), default=0)
+    return snapshot["sequence"]
+
+
+def _writer(output: OutputFormat | None) -> Callable[[FeedMessage], None]:
+    if output is OutputFormat.TABLE:
+        from cli.display.render import feed_line
+
+        return lambda message: print(feed_line(message), flush=True)
+    return print_json  # Also the default on a terminal: a feed is for programs.

@@ -1,0 +1,211 @@
+"""The connection options of commands, and the client that they describe.
+
+@app.command()
+@options.grouped
+def instruments(*, access: Access, output: options.Output = None) -> None:
+    found = talk(access, lambda client: client.instruments())
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shlex
+import stat
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeVar
+from urllib.parse import urlsplit
+
+import typer
+
+from cli.display.errors import WrongUsageError, tell
+from raftbook.errors import CertificateError, ConfigError, InvalidKeyError, RaftbookError, UnreachableError
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+
+Answer = TypeVar("Answer")
+
+DEFAULT_URL: Final = "http://127.0.0.1:8101"
+PANEL: Final = "Connection"
+PROBE_TIMEOUT_S: Final = 1.0
+
+
+class WrongHostError(RaftbookError):
+    """A node was addressed by a name that its certificate does not have."""
+
+
+def _file(name: str, variable: str, explanation: str) -> Any:
+    def parse(value: str | Path) -> Path:
+        path = Path(value)
+        if not path.is_file():
+            raise typer.BadParameter(f"there is no file {path}; `raftbook certs` creates certificates")
+        return path
+
+    settings = {"envvar": variable, "parser": parse, "rich_help_panel": PANEL}
+    return typer.Option(name, metavar="FILE", help=explanation, **settings)
+
+
+VARIABLE: Final = "RAFTBOOK_API_KEY"
+MAX_FILE_BYTES: Final = 1024
+
+_OTHERS: Final = 0o066
+"""The permissions of group and others to read and write."""
+
+_ON_COMMAND_LINE: Final = (
+    f"other users of this machine can see a key on the command line; set {VARIABLE} instead, or put the key into a "
+    "file that only you can read and use --api-key @FILE"
+)
+
+
+def api_key_option(explanation: str, **settings: Any) -> Any:
+    """The option `--api-key`. It warns about a key that other users can see, on the command line or in a file."""
+    return typer.Option(
+        "--api-key",
+        envvar=VARIABLE,
+        metavar="KEY|@FILE",
+        callback=_read,
+        help=f"{explanation} Use the variable or @FILE: other users can see command lines.",
+        **settings,
+    )
+
+
+def _read(context: typer.Context, parameter: typer.CallbackParam, value: str | None) -> str | None:
+    if value is None:
+        return None
+    value = value.strip()
+    if value.startswith("@"):
+        return _key_in(Path(value[1:]), warn=not context.resilient_parsing)
+    source = context.get_parameter_source(str(parameter.name))
+    if source is not None and source.name == "COMMANDLINE" and not context.resilient_parsing:
+        tell(_ON_COMMAND_LINE)
+    return value
+
+
+def _key_in(path: Path, *, warn: bool) -> str:
+    try:
+        with path.open("rb") as file:
+            status = os.fstat(file.fileno())
+            content = file.read(MAX_FILE_BYTES + 1)
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise typer.BadParameter(
+            f"cannot read {path} ({reason}); save the key that `raftbook account create` printed in this file"
+        ) from error
+    # Like ssh, warn only the owner of the file, since nobody else can change its permissions.
+    if warn and stat.S_ISREG(status.st_mode) and status.st_uid == os.getuid() and status.st_mode & _OTHERS:
+        remedy = f"run `chmod 600 {shlex.quote(str(path))}`"
+        tell(f"other users of this machine can read or change the key in {path}; {remedy}")
+    key = content.decode("utf-8-sig", "replace").strip()
+    if key.startswith("{"):  # What `raftbook account create` prints.
+        with contextlib.suppress(ValueError):
+            key = str(json.loads(key).get("key", key))
+    if len(content) > MAX_FILE_BYTES or len(key.split()) != 1:
+        raise typer.BadParameter(f"{path} does not contain an API key; it must contain the key and nothing else")
+    return key
+
+
+class Access(NamedTuple):
+    """The options of all commands that talk to nodes."""
+
+    url: Annotated[
+        str,
+        typer.Option(
+            "--url",
+            metavar="URL",
+            help="The address of a node, or of several, separated by commas. The first that answers is used.",
+            envvar="RAFTBOOK_URL",
+            rich_help_panel=PANEL,
+        ),
+    ] = DEFAULT_URL
+    api_key: Annotated[
+        str | None,
+        api_key_option(
+            "Your API key, if the cluster requires one. `raftbook account create` creates it.", rich_help_panel=PANEL
+        ),
+    ] = None
+    ca_file: Annotated[
+        Path | None,
+        _file("--ca-file", "RAFTBOOK_CA_FILE", "The cluster's CA certificate (ca.pem), for https addresses."),
+    ] = None
+    certificate_file: Annotated[
+        Path | None, _file("--cert-file", "RAFTBOOK_CERT_FILE", "Your client certificate, if the cluster requires one.")
+    ] = None
+    certificate_key_file: Annotated[
+        Path | None, _file("--cert-key-file", "RAFTBOOK_CERT_KEY_FILE", "The private key of --cert-file.")
+    ] = None
+
+
+def open_client(access: Access, *, timeout_s: float = 10.0) -> RaftbookClient:
+    """A client with these options. Raises WrongUsageError if one of them is not valid."""
+    from raftbook.client import RaftbookClient
+
+    try:
+        return RaftbookClient(
+            [url for url in access.url.split(",") if url.strip()] or access.url,
+            api_key=access.api_key,
+            timeout_s=timeout_s,
+            ca_file=access.ca_file,
+            certificate_file=access.certificate_file,
+            key_file=access.certificate_key_file,
+        )
+    except (CertificateError, InvalidKeyError) as error:
+        raise WrongUsageError(str(error)) from error
+    except ConfigError as error:
+        raise WrongUsageError(f"--url or RAFTBOOK_URL: {error}") from error
+
+
+async def _certified_hosts(url: str, ca_file: Path | None) -> list[str]:
+    """The hosts in a node's certificate if the CA signed it, but not for the host of `url`. Otherwise empty."""
+    import asyncio
+    import ssl
+
+    address = urlsplit(url)
+    if address.scheme != "https" or address.hostname is None:
+        return []
+    try:
+        context = ssl.create_default_context(cafile=ca_file)
+        context.check_hostname = False  # Nothing is sent: only the certificate is read.
+        async with asyncio.timeout(PROBE_TIMEOUT_S):
+            _, writer = await asyncio.open_connection(address.hostname, address.port or 443, ssl=context)
+    except OSError:  # ssl.SSLError and TimeoutError are among them.
+        return []
+    certificate = writer.get_extra_info("peercert")
+    writer.transport.abort()
+    node_id = dict(field for (field,) in certificate["subject"]).get("commonName")
+    hosts = [str(host) for _, host in certificate.get("subjectAltName", ()) if host != node_id]
+    return [] if address.hostname in hosts else hosts
+
+
+async def _explain_certificate(error: UnreachableError, access: Access) -> None:
+    """Raises WrongHostError if a node's certificate is valid, but only for other host names."""
+    for url in error.reasons:
+        hosts = await _certified_hosts(url, access.ca_file)
+        if hosts:
+            raise WrongHostError(
+                f"the certificate of {url} is not valid for {urlsplit(url).hostname}, only for {', '.join(hosts)}; "
+                "use one of these in --url"
+            ) from error
+
+
+def talk(access: Access, conversation: Callable[[RaftbookClient], Awaitable[Answer]]) -> Answer:
+    """Runs `conversation` with a client and returns its result. Warns if the last read may be out of date."""
+    import asyncio
+
+    async def run() -> Answer:
+        async with open_client(access) as client:
+            try:
+                answer = await conversation(client)
+            except UnreachableError as error:
+                await _explain_certificate(error, access)
+                raise
+            if client.stale_since is not None:
+                from cli.display.tables import clock_time
+
+                since = f"{clock_time(client.stale_since)} UTC"
+                tell(f"this may be out of date since {since}: no node that answers can reach the majority")
+            return answer
+
+    return asyncio.run(run())

@@ -1,0 +1,344 @@
+"""How commands declare their options, and the options that several of them share.
+
+    class Read(NamedTuple):
+        at_least: Annotated[int | None, number("--at-least", "Wait until …")] = None
+
+    Asset = Annotated[Any, options.fields_of_command(AddAsset, "asset")]
+
+    @app.command()
+    @options.grouped
+    def add(*, asset: Asset, read: Read, output: options.Output = None) -> None: ...
+
+Typer reads the annotations at run time.
+"""
+
+from __future__ import annotations
+
+import inspect
+import math
+from collections.abc import Callable, Iterable
+from functools import wraps
+from typing import Annotated, Any, Final, Literal, NamedTuple, get_type_hints
+
+import typer
+
+from cli.common import completion
+from cli.display.errors import option_of
+from cli.display.output import OutputFormat
+from raftbook.vocabulary.commands import AddInstrument, CancelOrder, Command, NewOrder, ReplaceOrder
+from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word, alternatives, fields_of
+from raftbook.vocabulary.types import MAX_INTEGER
+
+DEFAULT_ACCOUNT: Final = "default"
+_NEEDED: Final = inspect.Parameter.empty
+
+# ---------------------------------------------------------------- groups of options
+
+
+class Group(NamedTuple):
+    """Options that a command gets as one value. `make` makes it of theirs."""
+
+    make: Callable[..., Any]
+    options: list[inspect.Parameter]
+
+
+def grouped(function: Callable[..., None]) -> Callable[..., None]:
+    """Lets a command take groups of options: NamedTuples with an option in each field, and `fields_of_command`."""
+    parameters = inspect.signature(function, eval_str=True).parameters.values()
+    groups = {one.name: group for one in parameters if one.default is _NEEDED and (group := group_of(one.annotation))}
+
+    @wraps(function)
+    def command(**given: Any) -> None:
+        for name, group in groups.items():
+            given[name] = group.make(**{option.name: given.pop(option.name) for option in group.options})
+        function(**given)
+
+    options = [option for one in parameters for option in (groups[one.name].options if one.name in groups else [one])]
+    command.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]  # Typer reads this one.
+    command.__annotations__ = {option.name: option.annotation for option in options}
+    return command
+
+
+def _option(name: str, hint: Any, default: Any) -> inspect.Parameter:
+    return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=hint)
+
+
+def group_of(hint: Any) -> Group | None:
+    """The options that this type of an argument stands for."""
+    if isinstance(hint, type) and issubclass(hint, tuple):
+        defaults: dict[str, Any] = hint._field_defaults  # type: ignore[attr-defined]
+        hints = get_type_hints(hint, include_extras=True)
+        return Group(hint, [_option(name, hints[name], defaults[name]) for name in hints])
+    first = getattr(hint, "__metadata__", (None,))[0]
+    return first if isinstance(first, Group) else None
+
+
+# ---------------------------------------------------------------- the fields of commands
+
+_OTHER_NAMES: Final = {
+    "order_type": "--type",
+    "time_in_force": "--tif",
+    "to_account": "--to",
+    "maker_fee": "--maker",
+    "taker_fee": "--taker",
+    "status": "--then",
+}
+
+
+_OF_ONE_ORDER: Final = (NewOrder, CancelOrder, ReplaceOrder)
+
+
+def fields_of_command(
+    command: type[Command], *arguments: str, without: Iterable[str] = (), **explanations: str
+) -> Group:
+    """An option for each field of a command, after the `arguments`, which have no name. Their value is a dict.
+
+    What they take follows from the declarations of the fields (vocabulary/commands.py), and so does what the help says
+    of those that have no explanation here.
+    """
+    fields = {field.name: field for field in fields_of(command) if field.name not in ("not_after", *without)}
+    if command in (CancelOrder, ReplaceOrder):  # They may have the symbol too, outside of the log.
+        fields["symbol"] = fields_of(NewOrder)[0]
+    options = []
+    for name in dict.fromkeys((*arguments, *fields)):
+        settings = _settings(fields[name])
+        settings["help"] = explanations.get(name, settings["help"])
+        if name in arguments:
+            declared = typer.Argument(**settings)
+        else:
+            declared = typer.Option(_OTHER_NAMES.get(name, option_of(name)), **settings)
+        default = _default(command, fields[name])
+        hint: Any = bool if default is False else str if default is _NEEDED else str | None
+        options.append(_option(name, Annotated[hint, declared], default))
+    return Group(_given, [*options, _option("valid_for_s", ValidFor, None)])
+
+
+def _default(command: type[Command], field: Field) -> object:
+    if isinstance(field.kind, Flag):
+        return False
+    if command in _OF_ONE_ORDER:  # Instead of a new order, there may be a file of them.
+        return DEFAULT_ACCOUNT if field.name == "account" else None
+    # If there is no reference, submission.py makes one.
+    is_needed = not field.is_optional and field.name not in ("reference", *command._field_defaults)
+    return _NEEDED if is_needed else None
+
+
+def _given(**fields: object) -> dict[str, object]:
+    """A flag that is not given says nothing."""
+    return {name: None if value is False else value for name, value in fields.items()}
+
+
+def _settings(field: Field) -> dict[str, Any]:
+    """What Typer needs to know of an option or argument for this field."""
+    name, kind, *_ = field
+    words = name.removesuffix("_s").split("_")
+    told = f"The {' '.join(words)}"
+    if isinstance(kind, Word):
+        return {"help": None, **_one_of_words(list(kind.labels), one_of(list(kind.labels), name))}
+    if isinstance(kind, Amount):
+        metavar = "PERCENT" if kind.unit.startswith("percent") else words[-1].upper()
+        return {"help": kind.description, "metavar": metavar, "parser": amount(name)}
+    if isinstance(kind, Whole) and kind.unit.startswith("nanoseconds"):
+        told += ", such as 2026-11-30T16:00:00Z, or in nanoseconds since the epoch."
+        return {"help": told, "metavar": "TIME", "parser": moment}
+    if isinstance(kind, Whole):
+        return {"help": f"{told}.", "metavar": kind.unit.upper() or "N", "parser": whole_number(kind.lowest)}
+    if isinstance(kind, Text):
+        completed = {"autocompletion": completion.symbols} if name == "symbol" else {}
+        return {"help": f"{told}, such as {kind.example}.", "metavar": words[-1].upper(), **completed}
+    return {"help": told}
+
+
+# ---------------------------------------------------------------- single options
+
+
+def text(name: str, metavar: str, explanation: str, *, default: Any = None, **settings: Any) -> Any:
+    """An option with a value. It is needed if its default is `...`. `settings` are those of typer.Option."""
+    return typer.Option(default, name, metavar=metavar, help=explanation, **settings)
+
+
+def flag(name: str, explanation: str, *, default: bool = False) -> Any:
+    return typer.Option(default, name, help=explanation)
+
+
+def number(name: str, explanation: str, *, least: int = 1, metavar: str = "N", default: Any = None) -> Any:
+    return text(name, metavar, explanation, default=default, parser=whole_number(least))
+
+
+def duration(name: str, explanation: str, *, metavar: str = "S", default: Any = None) -> Any:
+    return text(name, metavar, explanation, default=default, parser=seconds)
+
+
+def choice(name: str, words: list[str], explanation: str | None = None, *, field: str = "", default: Any = None) -> Any:
+    """An option that takes one of these words, which a shell completes. `field`: see `one_of`."""
+    return typer.Option(default, name, help=explanation, **_one_of_words(words, one_of(words, field)))
+
+
+def choice_argument(metavar: str, words: list[str], explanation: str) -> Any:
+    return typer.Argument(help=explanation, **_one_of_words(words, one_of(words)) | {"metavar": metavar})
+
+
+def _one_of_words(words: list[str], parser: Callable[[str], Any]) -> dict[str, Any]:
+    def complete(incomplete: str) -> list[str]:
+        return [word for word in words if word.startswith(incomplete)]
+
+    return {"parser": parser, "metavar": "|".join(words), "autocompletion": complete}
+
+
+def _output_of(*formats: OutputFormat) -> Any:
+    words = [member.value for member in formats]
+    settings = _one_of_words(words, lambda value: OutputFormat(one_of(words)(value)))
+    return typer.Option("--output", "-o", help="Default: table on a terminal, otherwise json.", **settings)
+
+
+# ---------------------------------------------------------------- parsers
+
+
+def one_of(allowed: list[str], field: str = "") -> Callable[[str], str]:
+    """A parser that takes one of these words. For a field of orders it takes other spellings too, such as `BUY`."""
+
+    def parse(value: str) -> str:
+        if value in allowed:
+            return value
+        from raftbook.json_format.typed.spellings import value_of
+
+        meant = value_of(field, value)
+        if meant not in allowed:
+            raise typer.BadParameter(f"'{value}' is not valid; expected {alternatives(allowed)}")
+        return meant
+
+    return parse
+
+
+def amount(field: str) -> Callable[[str], str]:
+    """A parser of amounts: `1,500.25` becomes `1500.25`. Whether it is a number is checked later.
+
+    `1,500` and a currency sign stay, until the instrument or asset is known (submission.py).
+    """
+
+    def parse(value: str) -> str:
+        from raftbook.json_format.typed.spellings import NUMBERS, value_of
+
+        return value_of(field if field in NUMBERS else "price", value)
+
+    return parse
+
+
+def _plain_number(value: str | float, decimals: int | None = None) -> str | float:
+    """The number without marks of thousands, and with a point before its decimals."""
+    if not isinstance(value, str) or value.isdecimal():
+        return value
+    from raftbook.json_format.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, read_number
+
+    if any(sign in value for sign in CURRENCY_SIGNS):
+        return value  # A count or a time is not money.
+    plain = read_number(value, decimals=decimals)
+    if "," in plain and (doubt := doubt_about(value)):
+        raise typer.BadParameter(doubt)
+    return plain
+
+
+def whole_number(minimum: int) -> Callable[[str], int]:
+    """A parser that takes an integer of at least `minimum`."""
+
+    def parse(value: str | int) -> int:
+        try:
+            number = int(_plain_number(value, 0))
+        except ValueError:
+            number = minimum - 1
+        if number < minimum:
+            raise typer.BadParameter(f"'{value}' is not valid; expected a whole number of {minimum} or more")
+        return number
+
+    return parse
+
+
+def moment(value: str | int) -> int:
+    """A parser of times: nanoseconds since the epoch, or ISO 8601 with an offset. Returns nanoseconds."""
+    from raftbook.json_format.typed.iso_times import mistaken_unit, parse_time
+
+    text = str(value)
+    try:
+        time_ns = parse_time(text)
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from error
+    if not 0 <= time_ns <= MAX_INTEGER:
+        raise typer.BadParameter(f"'{text}' is out of range; the year must be between 1970 and 2262")
+    if mistake := mistaken_unit(time_ns):
+        raise typer.BadParameter(mistake)
+    return time_ns
+
+
+def bound(value: str | int) -> int:
+    """A parser of the start or the end of a period: as `moment`, or a date. Returns nanoseconds."""
+    from raftbook.json_format.typed.iso_times import parse_bound
+
+    try:
+        return parse_bound(str(value))
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from error
+
+
+def instrument_spec(value: str) -> AddInstrument:
+    """A parser of instruments: SYMBOL,price_decimals=2,tick_size=0.01,…"""
+    from raftbook.errors import InvalidCommandError
+    from raftbook.json_format import parse_instrument_spec
+
+    try:
+        return parse_instrument_spec(value)
+    except InvalidCommandError as error:
+        raise typer.BadParameter(str(error)) from error
+
+
+def seconds(value: str | float) -> float:
+    """A parser of times, in seconds, above zero."""
+    try:
+        time_s = float(_plain_number(value))
+    except ValueError:
+        time_s = 0.0
+    if not 0 < time_s < math.inf:
+        raise typer.BadParameter(f"'{value}' is not valid; expected a number of seconds above zero")
+    return time_s
+
+
+# ---------------------------------------------------------------- options of several commands
+
+Output = Annotated[OutputFormat | None, _output_of(OutputFormat.TABLE, OutputFormat.JSON)]
+OutputOrCsv = Annotated[OutputFormat | None, _output_of(*OutputFormat)]
+"""For commands whose answer is a list."""
+ValidFor = Annotated[
+    float | None,
+    duration(
+        "--valid-for", "Refuse the command if it cannot be executed within this many seconds. Default: 5.", default=...
+    ),
+]
+Symbol = Annotated[
+    str, typer.Argument(metavar="SYMBOL", autocompletion=completion.symbols, help="The instrument, such as ACME.")
+]
+SymbolFilter = Annotated[
+    str | None, text("--symbol", "SYMBOL", "Only this instrument.", autocompletion=completion.symbols, default=...)
+]
+
+
+class Read(NamedTuple):
+    """How up to date an answer must be; see raftbook.client.ReadOptions."""
+
+    consistency: Annotated[
+        Literal["local", "linearizable"] | None,
+        choice(
+            "--consistency",
+            ["local", "linearizable"],
+            "local: what this node has applied (default). linearizable: includes everything confirmed so far.",
+            default=...,
+        ),
+    ] = None
+    at_least: Annotated[
+        int | None,
+        number(
+            "--at-least",
+            "Wait until this node has applied the log up to this index, to read your own writes at any node.",
+            least=0,
+            metavar="INDEX",
+            default=...,
+        ),
+    ] = None

@@ -1,0 +1,127 @@
+"""Submits one command and prints its report, for all commands that change the book."""
+
+from __future__ import annotations
+
+import secrets
+import shlex
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.common.diagnosis import remedy_of, why_no_quorum
+from cli.display.errors import ExitCode, option_of, tell, tell_warning
+from cli.display.output import OutputFormat, print_result
+from cli.display.render import report_view
+from cli.display.spreadsheet import print_report
+from raftbook.errors import OutcomeUnknownError
+
+if TYPE_CHECKING:
+    from cli.display.tables import Json
+    from raftbook.client import RaftbookClient
+    from raftbook.vocabulary.commands import Command
+
+WAIT_S: Final = 10.0
+"""How long to wait for a definite answer: twice as long as a command is valid by default."""
+ANSWER_S: Final = 1.0
+"""How much longer the node's answer may take."""
+
+
+def submits(
+    app: typer.Typer, usage: str, kind: type[Command], explanation: str, given: Json | None = None, /, **help_of: str
+) -> None:
+    """Adds a command that submits a command of this kind, with an option for each field that is not `given`.
+
+    `usage` has its name, and then the fields that are arguments.
+    """
+    name, *arguments = usage.split()
+    group = options.fields_of_command(kind, *arguments, without=given or (), **help_of)
+
+    def submit(*, fields: Json, access: Access, output: options.OutputOrCsv = None) -> None:
+        submit_and_report(kind, {**fields, **(given or {})}, access=access, output=output)
+
+    submit.__doc__ = explanation
+    submit.__annotations__["fields"] = Annotated[Any, group]
+    app.command(name)(options.grouped(submit))
+
+
+def submit_and_report(
+    kind: type[Command], fields: Json, *, access: Access, output: OutputFormat | None, wait_s: float = WAIT_S
+) -> None:
+    """Submits a command with these `fields`, prints its report, and exits with the code for its outcome.
+
+    With `wait_s` 0, a pending report is enough. Raises InvalidCommandError before anything is sent.
+    """
+    from raftbook.json_format import KeptConditions, command_from_fields
+    from raftbook.vocabulary.commands import COMMANDS
+
+    fields = with_plain_numbers(fields, access)
+    if "reference" in fields:
+        fields = {**fields, "reference": fields["reference"] or new_client_order_id()}
+    op = next(op for op, known in COMMANDS.items() if known is kind)
+    conditions = KeptConditions()
+    command = command_from_fields(op, fields, generate_client_order_id=new_client_order_id, admit=conditions)
+    document = conditions.document(command)
+    report, remedy = talk(access, lambda client: _report_and_remedy(client, document, wait_s))
+    print_result(report, output, report_view, print_report)
+    tell_warning(report)
+    if report["status"] == "rejected":
+        if remedy is not None:
+            tell(remedy)
+        raise typer.Exit(ExitCode.FAILED)
+    if report["status"] == "pending" and wait_s > 0:
+        submission = f"submission {report['origin']} / {report['origin_sequence']}"
+        then = f"{remedy or 'check `raftbook cluster status`'}; then {_submit_again(document)}"
+        tell(f"the outcome of {submission} is unknown after {wait_s:g} s; {then}")
+        raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
+
+
+def with_plain_numbers(fields: Json, access: Access) -> dict[str, Any]:
+    """Asks a node what a number such as `1,500` means, and whether a currency sign fits, if the fields have one."""
+    from cli.common.decimals import NodeDecimals
+
+    return {**fields, **NodeDecimals(access).decided(fields)}
+
+
+def new_client_order_id() -> str:
+    return f"cli-{secrets.token_hex(12)}"
+
+
+async def _report_and_remedy(client: RaftbookClient, command: Json, wait_s: float) -> tuple[Json, str | None]:
+    """The report. If the command was refused, also what helps; if it is still pending, what the cluster lacks."""
+    report = await _report(client, command, wait_s)
+    if report["status"] == "rejected":
+        return report, await remedy_of(client, command, report)
+    return report, await why_no_quorum(client) if report["status"] == "pending" and wait_s > 0 else None
+
+
+async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
+    """The report of `command`. It is pending if `wait_s` was too short."""
+    import asyncio
+
+    try:
+        if wait_s == 0:
+            (report,) = await client.submit_once([command])
+            return report
+        async with asyncio.timeout(wait_s + ANSWER_S):
+            return await client.submit(command, wait_s=wait_s)
+    except TimeoutError:
+        cause = f"{client.url} did not answer within {wait_s:g} s"
+    except OutcomeUnknownError as error:
+        if error.reports and error.reports[0] is not None:
+            return error.reports[0]
+        cause = f"the connection to {client.url} broke before the answer"
+    raise OutcomeUnknownError(f"{cause}, so the outcome is unknown; {_submit_again(command)}")
+
+
+def _submit_again(command: Json) -> str:
+    """What to do if the outcome is unknown. Names the id of the command, since the user may not have chosen it."""
+    from raftbook.client.submitting import may_be_repeated
+
+    if not may_be_repeated(command):
+        return "check what it has changed before you submit it again"
+    for name in ("client_order_id", "reference"):
+        if command.get(name) is not None:
+            return f"submit it again with {option_of(name)} {shlex.quote(str(command[name]))}; it is executed only once"
+    return "submit it again; it is executed only once"

@@ -1,0 +1,1 @@
+"""What commands print: tables, lines, CSV, and errors with their exit codes."""

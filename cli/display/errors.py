@@ -1,0 +1,92 @@
+"""The exit codes, and error messages that say what to do next.
+
+Commands raise their errors. The root of all commands (root_group.py) prints them and chooses the exit code.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+from collections.abc import Mapping
+from enum import IntEnum
+from pathlib import Path
+from typing import Final
+
+from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
+
+BROKEN_PIPE_EXIT_CODE: Final = 141
+"""The reader of our output is gone. A shell reports the same code for a program that SIGPIPE has ended."""
+
+
+class ExitCode(IntEnum):
+    """Scripts rely on these."""
+
+    DONE = 0
+    FAILED = 1
+    """Refused or failed."""
+    WRONG_USAGE = 2
+    OUTCOME_UNKNOWN = 3
+    """Resubmit with the same client order id."""
+
+
+class WrongUsageError(RaftbookError):
+    """Options that are not valid, or that contradict each other."""
+
+    code = "wrong_usage"
+
+
+def sentence_of(error: RaftbookError) -> str:
+    """What happened and what to do next, in the terms of the command line. Pure."""
+    if isinstance(error, UnreachableError) and any(";" in reason for reason in error.reasons.values()):
+        # A server answered, and its reason says what to do. Starting another node would not help.
+        reasons = {url: _DID_NOT_ANSWER.sub(r"\1", reason) for url, reason in error.reasons.items()}
+        return "cannot talk to " + ", ".join(f"{url} ({reason})" for url, reason in reasons.items())
+    if isinstance(error, ProblemError) and error.code in _NEXT_COMMANDS:
+        return f"{error}; {_NEXT_COMMANDS[error.code]}"
+    if isinstance(error, InvalidCommandError):
+        return _FIELDS_AT_FAULT.sub(lambda match: ", ".join(map(option_of, match[0].split(", "))), str(error))
+    sentence = str(error)
+    for path, command in (("instruments", "instruments"), ("assets", "asset list")):
+        sentence = sentence.replace(f"GET /v1/{path} lists", f"`raftbook {command}` lists")
+    return sentence
+
+
+def option_of(field: str) -> str:
+    """The option for a field of a command: `--valid-for` for `valid_for_s`; AMOUNT is an argument. Pure."""
+    if field in ("amount", "asset", "credit_limit", "node_id"):
+        return field.rpartition("_")[2].upper()
+    return f"--{field.removesuffix('_s').replace('_', '-')}"
+
+
+_DID_NOT_ANSWER: Final = re.compile(r"^.* did not answer \((.*)\)$", re.DOTALL)
+"""A reason that names the node again."""
+_FIELDS_AT_FAULT: Final = re.compile(r"^[a-z_]+(, [a-z_]+)*(?=: )")
+"""The fields at the beginning of an InvalidCommandError's message."""
+_NEXT_COMMANDS: Final[Mapping[str, str]] = {
+    "no_quorum": "`raftbook cluster status` shows which nodes are missing and how to start them",
+    "unauthenticated": "an administrator creates one with `raftbook account create NAME --role read`",
+    "unknown_order": "`raftbook orders --account ACCOUNT` lists the orders of an account",
+}
+"""Code of a problem -> the command that helps, if the problem's message names none."""
+
+
+def tell(sentence: str) -> None:
+    """Writes one line to standard error, without the secrets that a URL in it may carry."""
+    from raftbook.security.redaction import redacted
+
+    # Escape control characters. They may come from a file that the message quotes.
+    shown = "".join(one if one.isprintable() or one == "\n" else repr(one)[1:-1] for one in redacted(sentence))
+    print(f"raftbook: {shown}", file=sys.stderr, flush=True)
+
+
+def tell_warning(document: Mapping[str, object]) -> None:
+    """Writes the `warning` of a node's answer to standard error, if it has one."""
+    for line in str(document.get("warning", "")).splitlines():
+        tell(f"warning: {line}")
+
+
+def start_command(config: str | Path, node_id: str, data_dir: Path | None = None) -> str:
+    """The command that starts this node, for messages."""
+    folder = f" --data-dir {shlex.quote(str(data_dir))}" if data_dir else ""
+    return f"raftbook node start --config {shlex.quote(str(config))} --id {node_id}{folder}"

@@ -1,0 +1,365 @@
+"""Tables and lines of text, made from the documents that nodes return. Pure."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from typing import TYPE_CHECKING, Final
+
+from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
+
+if TYPE_CHECKING:
+    from rich.console import Group
+
+    from raftbook.client import NodeHistory, Verification
+
+DIGEST_SHOWN: Final = 12
+"""Characters of a digest in a table; the JSON form has all of them."""
+LONGEST_BAR: Final = 20
+
+# ---------------------------------------------------------------- orders and their events
+
+ORDERS: Final = (
+    Column("order id", "order_id", right=True),
+    Column("account", "account", rank=6),
+    Column("client order id", "client_order_id", rank=4),
+    Column("symbol", "symbol", rank=1),
+    Column("side", "side"),
+    Column("type", "order_type", rank=8),
+    Column("tif", "time_in_force", rank=9),
+    Column("price", "price", right=True),
+    Column("stop price", "stop_price", right=True, rank=3, rare=True),
+    Column("quantity", "quantity", right=True),
+    Column("display", "display_quantity", right=True, rank=10, rare=True),
+    Column("filled", "filled_quantity", right=True, rank=7),
+    Column("leaves", "leaves_quantity", right=True, rank=5),
+    Column("status", "status", rank=2),
+    Column("expires (UTC)", "expire_time", rank=11, rare=True),
+)
+
+
+def _styled(word: str) -> tuple[str, str]:
+    return word, STYLES.get(word, "")
+
+
+def report_view(report: Json) -> Group:
+    """The report of one submission: its outcome, the order as it stands, and the events."""
+    from rich.console import Group
+    from rich.text import Text
+
+    outcome = Text.assemble(_styled(report["status"]))
+    if report.get("log_index") is not None:
+        outcome.append(f" at log index {report['log_index']}")
+    if report.get("origin") is not None:
+        outcome.append(f" (submission {report['origin']} / {report['origin_sequence']})", style="dim")
+    elif report.get("reason") is not None:
+        outcome.append(f": {_reason(report)}")  # It has no place in the log, so no event says why.
+    order = [FittingTable(None, ORDERS, [report["order"]])] if report.get("order") else []
+    lines = [event_line(event) for event in report.get("events") or ()]
+    if report.get("next") is not None:
+        lines.append(f"ask again at {report['next']}")
+    return Group(outcome, *order, *(Text(f"  {line}") for line in lines))
+
+
+def report_line(report: Json) -> str:
+    """A report on one line, for a table of thousands."""
+    if report.get("status") == "pending":
+        return f"pending  {report['origin']} / {report['origin_sequence']}"
+    events = report.get("events") or [{**report, "event": "command_rejected"}]  # One without a place in the log.
+    warning = f"; warning: {report['warning']}".replace("\n", "; ") if "warning" in report else ""
+    return f"{report.get('status', '')}  " + "; ".join(event_line(event) for event in events) + warning
+
+
+_WORDS: Final = {
+    **dict.fromkeys(("symbol", "client_order_id", "side", "key_id", "role", "name", "quantity"), "{}"),
+    "spend": "for {}",
+    "price": "@ {}",
+    "stop_price": "stop {}",
+    "display_quantity": "displays {}",
+    "leaves_quantity": "leaves {}",
+    "canceled_count": "{} canceled",
+    **dict.fromkeys(("account", "amount", "asset", "reference"), "{}"),
+    "to_account": "to {}",
+    "decimals": "with {} decimals",
+    "credit_limit": "credit limit {}",
+    "maker_fee": "maker {} %",
+    "taker_fee": "taker {} %",
+    "timeout_s": "after {} s",
+    "requested_status": "to {}",
+    "status": "{}",
+    "cancel_at": "(all orders are canceled at {} UTC)",
+    "reason": "({})",
+    "duplicate": "(duplicate: {})",
+    "line": "on line {}",
+}
+"""How the fields of an event are written, in this order."""
+_OF_ACCOUNTS: Final = ("transfer", "fees", "account")
+"""How the names of the events begin that are about accounts."""
+
+
+def event_line(event: Json) -> str:
+    """An event in words: `#12 trade ACME 2 @ 100.25, maker b1 of bob, taker a1 of alice (buy)`."""
+    kind = str(event.get("event", "")).replace("_", " ")
+    place = f"#{event['log_index']} " if event.get("log_index") is not None else ""
+    if event.get("event") == "trade":
+        return (
+            f"{place}trade {event['symbol']} {event['quantity']} @ {event['price']}, "
+            f"maker {_party(event, 'maker')}, taker {_party(event, 'taker')} ({event['taker_side']})"
+            f"{', in the auction' if event.get('auction') else ''}"
+        )
+    if event.get("imbalance_quantity") is not None:
+        return f"{place}{kind} {event['symbol']} {auction_words(event)}"
+    if event.get("event") == "asset_added":
+        total = f"all accounts together can have {_largest_total(event)}"
+        return f"{place}{kind} {event['asset']} with {event['decimals']} decimals; {total}"
+    told = {name: event.get(name) for name in _WORDS}
+    if not kind.startswith(_OF_ACCOUNTS):
+        told["account"] = None
+    if kind == "transferred":
+        kind = event["op"]
+    if told["price"] is None and event.get("order_type") in ("market", "stop"):
+        told["price"] = "market"
+    if kind.endswith(str(told["status"])):
+        told["status"] = None
+    if told["reason"] is not None:
+        told["reason"] = _reason(event)
+    if told["cancel_at"] is not None:
+        told["cancel_at"] = utc_time(told["cancel_at"])[:19]
+    refused, moved = event.get("status") == "rejected", event.get("event") == "transferred"
+    duplicate = "refused before" if refused else "it counts once" if moved else "this is how it stands now"
+    told["duplicate"] = duplicate if told["duplicate"] else None
+    return place + " ".join([kind, *(_WORDS[name].format(value) for name, value in told.items() if value is not None)])
+
+
+def _party(trade: Json, side: str) -> str:
+    """`b1 of bob`, or `order 7` if the API key may not see the account; with the fee, if there are fees."""
+    account, fee = trade.get(f"{side}_account"), trade.get(f"{side}_fee")
+    name = f"{trade[f'{side}_client_order_id']} of {account}" if account else f"order {trade[f'{side}_order_id']}"
+    return name if fee is None else f"{name} for a fee of {fee}"
+
+
+def auction_words(event: Json) -> str:
+    """`5 @ 100.25, imbalance 2 buy`, or `no price`: what would trade, or did."""
+    told = "no price" if event.get("price") is None else f"{event['quantity']} @ {event['price']}"
+    side = event.get("imbalance_side")
+    return told if side is None else f"{told}, imbalance {event['imbalance_quantity']} {side}"
+
+
+def _reason(event: Json) -> str:
+    reason = str(event["reason"])
+    if event.get("prevented_by_order_id") is not None:
+        reason += f": prevented by order {event['prevented_by_order_id']}"
+    return f"{reason}: {event['detail']}" if event.get("detail") else reason
+
+
+# ---------------------------------------------------------------- market
+
+
+def ladder(book: Json) -> FittingTable:
+    """The book as traders see it: the highest price first, and a bar for each quantity.
+
+    In an auction the sides may cross; then a price may have a quantity on both.
+    """
+    from rich.text import Text
+
+    title = f"{book['book']} at log index {book['log_index']}"
+    if book.get("status") is not None:
+        title += f", {book['status']}"
+    if book.get("indication") is not None:
+        title += f": {auction_words(book['indication'])}"
+    bids, asks = ({price: quantity for price, quantity, *_ in book[side]} for side in ("bids", "asks"))
+    largest = max(map(Decimal, (*bids.values(), *asks.values())), default=Decimal(1))
+    rows: list[Json] = []
+    for price in sorted({*bids, *asks}, key=Decimal, reverse=True):
+        bars = [
+            ("█" * max(1, int(Decimal(side[price]) / largest * LONGEST_BAR)), style)
+            for side, style in ((bids, "green"), (asks, "red"))
+            if price in side
+        ]
+        style = bars[0][1] if len(bars) == 1 else ""
+        rows.append({"bid": bids.get(price), "price": (price, style), "ask": asks.get(price), "": Text.assemble(*bars)})
+    if bids and asks:
+        spread = min(map(Decimal, asks)) - max(map(Decimal, bids))
+        middle = f"spread {spread:f}" if spread > 0 else f"crossed by {-spread:f}"
+    else:
+        middle = "no bids" if asks else "no asks" if bids else "empty"
+    rows.insert(len(rows) if middle.startswith("crossed") else len(asks), {"price": (middle, "dim")})
+    figures = (Column(name, name, right=True) for name in ("bid", "price", "ask"))
+    return FittingTable(title, (*figures, Column("", "", rank=1)), rows)
+
+
+def feed_line(message: Json) -> str:
+    """A message of a feed in words: `#12 update of ACME to sequence 40: bid 100.25 3, ask 100.30 gone`."""
+    place = f"#{message['log_index']} " if message.get("log_index") is not None else ""
+    name = message.get("symbol") or message.get("account")
+    words = f"{place}{message['channel']} of {name} {message['type']} at {message['sequence']}"
+    parts = [
+        f"{side} {quantity} @ {price}" if Decimal(quantity) else f"{side} @ {price} gone"
+        for side, levels in (("bid", message.get("bids", ())), ("ask", message.get("asks", ())))
+        for price, quantity in ((row["price"], row["quantity"]) if isinstance(row, dict) else row[:2] for row in levels)
+    ]
+    parts += [
+        f"{order['side']} order {order['order_id']} {order['quantity']} @ {order['price']}"
+        if message["channel"] == "l3"
+        else f"order {order['order_id']} {order['side']} {order['leaves_quantity']} {order['status']}"
+        for order in message.get("orders", ())
+    ]
+    trades = [message] if message.get("trade_id") is not None else message.get("trades", ())
+    parts += [f"trade {trade['quantity']} @ {trade['price']} ({trade['taker_side']})" for trade in trades]
+    parts += [event_line(event) for event in message.get("events", ())]
+    parts += [f"{one['balance']} {one['asset']}, {one['free']} free" for one in message.get("balances", ())]
+    if message.get("status") is not None:
+        parts.append(str(message["status"]))
+    return f"{words}: {', '.join(parts)}" if parts else words
+
+
+FILLS: Final = (
+    Column("trade", "trade_id", right=True),
+    Column("time (UTC)", "timestamp", rank=1),
+    Column("account", "account", rank=2),
+    Column("symbol", "symbol"),
+    Column("side", "side"),
+    Column("price", "price", right=True),
+    Column("quantity", "quantity", right=True),
+    Column("fee", "fee", right=True, rank=1, rare=True),
+    Column("", "liquidity", rank=2),
+    Column("order", "order_id", right=True, rank=1),
+    Column("client order id", "client_order_id", rank=3),
+)
+TRADES: Final = (
+    Column("trade id", "trade_id", right=True, rank=3),
+    Column("price", "price", right=True),
+    Column("quantity", "quantity", right=True),
+    Column("taker", lambda trade: _styled("auction" if trade.get("auction") else trade["taker_side"]), rank=1),
+    Column("maker order", "maker_order_id", right=True, rank=4),
+    Column("taker order", "taker_order_id", right=True, rank=5),
+    Column("log index", "log_index", right=True, rank=6),
+    Column("time (UTC)", "timestamp", rank=2),
+)
+INSTRUMENTS: Final = (
+    Column("symbol", "symbol"),
+    Column("price decimals", "price_decimals", right=True, rank=4),
+    Column("quantity decimals", "quantity_decimals", right=True, rank=5),
+    Column("tick size", "tick_size", right=True, rank=2),
+    Column("lot size", "lot_size", right=True, rank=3),
+    Column("min quantity", "min_quantity", right=True, rank=6, rare=True),
+    Column("max quantity", "max_quantity", right=True, rank=7, rare=True),
+    Column("min notional", "min_notional", right=True, rank=8, rare=True),
+    Column("max notional", "max_notional", right=True, rank=8, rare=True),
+    Column("band %", "price_band", right=True, rank=9, rare=True),
+    Column("protection %", "market_protection", right=True, rank=10, rare=True),
+    Column("max orders", "max_open_orders", right=True, rank=11, rare=True),
+    Column("self-trade prevention", "self_trade_prevention", rank=12, rare=True),
+    Column("paid in", "quote_asset", rank=13, rare=True),
+    Column("maker fee %", "maker_fee", right=True, rank=13, rare=True),
+    Column("taker fee %", "taker_fee", right=True, rank=13, rare=True),
+    Column("status", "status", rank=1),
+)
+BALANCES: Final = (
+    Column("account", "account"),
+    Column("asset", "asset"),
+    Column("balance", "balance", right=True, rank=1),
+    Column("held", "held", right=True, rank=2),
+    Column("credit limit", "credit_limit", right=True, rank=3),
+    Column("free", "free", right=True),
+)
+FEES: Final = (
+    Column("symbol", "symbol"),
+    Column("maker fee %", "maker_fee", right=True),
+    Column("taker fee %", "taker_fee", right=True),
+)
+
+
+def _largest_total(asset: Json) -> str:
+    from raftbook.json_format.asset_units import largest_total
+
+    return largest_total(asset["decimals"])
+
+
+ASSETS: Final = (
+    Column("asset", "asset"),
+    Column("decimals", "decimals", right=True),
+    Column("largest total", _largest_total, right=True),
+)
+
+
+def account_table(account: Json) -> FittingTable:
+    title = f"{account['account']}: {account['status']}"
+    if account.get("cancel_at") is not None:
+        title += f", orders are canceled at {utc_time(account['cancel_at'])[:19]} UTC"
+    return FittingTable(title, FEES, account["fees"])
+
+
+# ---------------------------------------------------------------- cluster
+
+
+def short_digest(node: Json) -> str:
+    return (node["digest"] or "")[:DIGEST_SHOWN]
+
+
+NODES: Final = (
+    Column("node", "id"),
+    Column("role", "role", rank=2),
+    Column("term", "term", right=True, rank=8),
+    Column("commit index", "commit_index", right=True, rank=7),
+    Column("applied index", "applied_index", right=True, rank=4),
+    Column("lag", "lag", right=True, rank=3),
+    Column("digest", short_digest, rank=6),
+    Column("address", "api_address", rank=5),
+    Column("history", "history", rank=4, rare=True),
+    Column("release", "release", rank=9, rare=True),
+    Column("reachable", lambda node: "yes" if node["reachable"] else ("no", "bold red"), rank=1),
+)
+COMPARED_NODES: Final = (
+    Column("node", "node"),
+    Column("address", "address", rank=2),
+    Column("chain digest", short_digest, rank=1),
+    Column("history", "history", rank=1, rare=True),
+    Column("verdict", "verdict", wrapped=True),
+)
+
+
+def history_text(history: NodeHistory) -> str:
+    """How complete it is."""
+    if history.complete_from is None:
+        return history.state.replace("_", " ")
+    return f"from {history.complete_from:,}" if history.complete_from else "complete"
+
+
+def cluster_table(cluster: Json) -> FittingTable:
+    leader = cluster["leader"]
+    state = f"leader {leader}" if cluster["quorum"] and leader else "no leader" if cluster["quorum"] else "NO QUORUM"
+    cluster_id = f", cluster id {cluster['id']}" if cluster.get("id") else ""
+    return FittingTable(f"{cluster['name']}: {state}{cluster_id}", NODES, cluster["nodes"])
+
+
+def clusters_view(cluster: Json) -> Group:
+    """A cluster, or all those behind a gateway."""
+    from rich.console import Group
+
+    clusters = [shard["cluster"] for shard in cluster["shards"]] if "shards" in cluster else [cluster]
+    return Group(*(cluster_table(one) for one in clusters if one))
+
+
+def verification_table(verification: Verification) -> FittingTable:
+    index = verification.compared_index
+    at_index = "no node answered" if index is None else f"at log index {index}"
+    agreeing = "all that answer agree" if verification.missing else "all nodes agree"
+    differs = verification.odd or verification.odd_histories
+    outcome = agreeing if verification.agree else "THEY DIFFER" if differs else "not compared"
+    histories = {history.node_id: {"history": history_text(history)} for history in verification.histories}
+    rows = []
+    for node in verification.nodes:
+        if node.node_id in verification.odd:
+            verdict = ("differs", "bold red")
+        elif node.node_id in verification.odd_histories:
+            verdict = ("its history differs", "bold red")
+        elif node.node_id in verification.missing:
+            problem, _, _advice = (node.problem or "not compared").partition(";")  # The whole would be too wide here.
+            verdict = (problem, "yellow")
+        elif node.node_id in verification.unfinished_histories:
+            verdict = ("its history is not ready", "yellow")
+        else:
+            verdict = ("agrees", "green") if verification.has_enough_nodes else ("alone", "")
+        row = {"node": node.node_id, "address": node.url, "digest": node.chain_digest, "verdict": verdict}
+        rows.append({**row, **histories.get(node.node_id, {})})
+    return FittingTable(f"{outcome}, {at_index}", COMPARED_NODES, rows)

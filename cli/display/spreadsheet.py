@@ -1,0 +1,258 @@
+"""`-o csv`: lists for spreadsheets. `raftbook submit --file` can read a list of orders again (raftbook/order_files).
+
+Excel and LibreOffice read a cell as a number, a date or a formula if it looks like one, even in quotes: the account
+`-2` would become a number, and `=1+1` would be calculated. So such text gets an apostrophe in front.
+"""
+
+from __future__ import annotations
+
+import filecmp
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from enum import StrEnum
+from pathlib import Path
+from typing import IO, Any, Final, Literal, Union, get_args, get_origin
+
+from cli.display.errors import WrongUsageError, tell
+from cli.display.tables import TIME_FIELDS, Json
+
+ORDER_COLUMNS: Final = (
+    *("order_id", "client_order_id", "account", "symbol", "side", "order_type", "time_in_force", "price"),
+    *("stop_price", "quantity", "filled_quantity", "leaves_quantity", "display_quantity", "visible_quantity"),
+    *("notional", "status", "post_only", "expire_time", "self_trade_prevention"),
+)
+REPORT_COLUMNS: Final = (
+    *("line", "outcome", "reason", "detail", "log_index", "timestamp", "origin", "origin_sequence"),
+    *ORDER_COLUMNS,
+)
+"""`outcome` is the report's `status`; `status` is the order's."""
+TRADE_COLUMNS: Final = (
+    *("trade_id", "symbol", "price", "quantity", "taker_side", "maker_order_id", "taker_order_id", "log_index"),
+    *("timestamp", "auction"),
+)
+FILL_COLUMNS: Final = (
+    *("trade_id", "timestamp", "account", "symbol", "side", "price", "quantity", "fee", "liquidity", "order_id"),
+    *("client_order_id", "closes_order", "auction", "log_index"),
+)
+ENDED_ORDER_COLUMNS: Final = (*ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason")
+TRANSFER_COLUMNS: Final = ("timestamp", "op", "account", "to_account", "asset", "amount", "reference", "log_index")
+BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit", "free")
+
+_TEXTS: Final = (
+    *("client_order_id", "account", "to_account", "asset", "reference", "symbol", "origin", "reason", "detail"),
+)
+_PLAIN_TEXT: Final = re.compile(
+    r"(?!(true|false|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[ ./-]?[0-9]+)$)[a-z_]", re.IGNORECASE
+)
+"""Text that begins with a letter, and is neither a truth value nor a date such as `MAR1`."""
+
+
+def row_writer(columns: Sequence[str], file: IO[str] | None = None) -> Callable[[Json], object]:
+    """Writes the names of the columns to the file or standard output, and returns what writes a row."""
+    import csv
+
+    writer = csv.writer(file or sys.stdout, lineterminator="\n")
+    writer.writerow(columns)
+    return lambda row: writer.writerow([_cell(column, row.get(column)) for column in columns])
+
+
+def report_writer() -> Callable[[Json], None]:
+    """As `row_writer`, for reports: the outcome, and the order as it stands or as it was refused."""
+    write_row = row_writer(REPORT_COLUMNS)
+
+    def write(report: Json) -> None:
+        event: Json = next(iter(report.get("events") or ()), {})
+        order: Json = report.get("order") or {}
+        own = {name: value for name, value in report.items() if value is not None}
+        write_row({**event, **order, **own, "status": order.get("status"), "outcome": report["status"]})
+        sys.stdout.flush()  # Somebody may wait for the answer to one order before sending the next.
+
+    return write
+
+
+def print_report(report: Json) -> None:
+    report_writer()(report)
+
+
+def print_orders(orders: Iterable[Json]) -> None:
+    # An order without the mode would get that of its instrument when it is submitted again.
+    print_rows(ORDER_COLUMNS, ({"self_trade_prevention": "none", **order} for order in orders))
+
+
+def print_book(book: Json) -> None:
+    """The price levels: bids first, each side from its best price on."""
+    place = {"symbol": book["book"], "log_index": book["log_index"]}
+    print_rows(
+        ("symbol", "log_index", "side", "price", "quantity"),
+        (
+            {**place, "side": side, "price": price, "quantity": quantity}
+            for side, levels in (("buy", book["bids"]), ("sell", book["asks"]))
+            for price, quantity, *_ in levels
+        ),
+    )
+
+
+def print_rows(columns: Sequence[str], rows: Iterable[Json]) -> None:
+    write = row_writer(columns)
+    for row in rows:
+        write(row)
+
+
+def _cell(column: str, value: object) -> str:
+    if value is None:
+        return ""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if column in TIME_FIELDS and isinstance(value, int):
+        from raftbook.json_format.typed.iso_times import iso_time
+
+        return iso_time(value)
+    return text_cell(str(value)) if column in _TEXTS else str(value)
+
+
+def text_cell(text: str) -> str:
+    """The text, with an apostrophe in front where a spreadsheet might take it for anything else."""
+    return text if not text or _PLAIN_TEXT.match(text) else f"'{text}"
+
+
+class Format(StrEnum):
+    CSV = "csv"
+    JSONL = "jsonl"
+    PARQUET = "parquet"
+
+
+STANDARD_OUTPUT: Final = Path("-")
+COLUMNS: Final = {
+    "fills": FILL_COLUMNS,
+    "orders": ENDED_ORDER_COLUMNS,
+    "trades": TRADE_COLUMNS,
+    "transfers": TRANSFER_COLUMNS,
+}
+_ROWS_PER_GROUP: Final = 100_000
+_ENDINGS: Final = {**{f".{member}": member for member in Format}, ".ndjson": Format.JSONL, ".pq": Format.PARQUET}
+_OTHER_ENDINGS: Final = frozenset(
+    {".xlsx", ".xlsm", ".xlsb", ".xls", ".ods", ".numbers", ".tsv", ".tab", ".json", ".xml", ".yaml", ".yml", ".toml"}
+    | {".html", ".htm", ".md", ".pdf", ".doc", ".docx", ".sql", ".db", ".sqlite", ".sqlite3", ".duckdb"}
+    | {".feather", ".arrow", ".ipc", ".avro", ".orc", ".h5", ".hdf5", ".pkl", ".pickle", ".npy", ".npz", ".mat", ".dta"}
+    | {".gz", ".tgz", ".zip", ".bz2", ".xz", ".zst", ".lz4", ".7z", ".rar", ".tar"}
+)
+"""They promise a format that raftbook does not write. Others, such as .txt or a date, promise none."""
+
+
+def format_of(path: Path, wanted: Format | None) -> Format:
+    """The format of the name and --format. Between csv and jsonl, --format wins. Raises WrongUsageError."""
+    ending = path.suffix.lower()
+    if (ending, wanted) == (".json", Format.JSONL):  # Many programs give JSON lines this name.
+        return Format.JSONL
+    if ending in _OTHER_ENDINGS:
+        raise WrongUsageError(
+            f"raftbook does not write {ending} files; end the name with .csv (for spreadsheets), .jsonl or .parquet"
+        )
+    named = _ENDINGS.get(ending)
+    if wanted is not None and named not in (None, wanted):
+        conflict = f"the name {path} says {named}, but --format says {wanted}"
+        if Format.PARQUET in (named, wanted):
+            raise WrongUsageError(f"{conflict}; change one of them")
+        tell(f"warning: {conflict}; the file gets {wanted}")
+    return wanted or named or Format.CSV
+
+
+@contextmanager
+def _replaced_at_the_end(path: Path, may_replace: Callable[[], bool]) -> Iterator[Path]:
+    """Yields where to write. The file at `path` appears, or replaces the old one, only when it is complete."""
+    if path.exists() and not path.is_file():  # A pipe or a device.
+        yield path
+        return
+    old = path.resolve()
+    new = old.with_name(f"{old.name}.new")
+    try:
+        if old.exists():
+            new.touch(old.stat().st_mode)
+        yield new
+        if not may_replace() and old.exists() and old.stat().st_size and not filecmp.cmp(old, new, shallow=False):
+            raise WrongUsageError(
+                f"there is nothing to export, so {path} was kept as it is; correct the account, or delete the file"
+            )
+        new.replace(old)
+    finally:
+        new.unlink(missing_ok=True)
+
+
+@contextmanager
+def exporter_for(
+    path: Path, file_format: Format, what: str, may_replace: Callable[[], bool] = lambda: True
+) -> Iterator[Callable[[Json], object]]:
+    """Yields a function that writes one document. At the end, `may_replace` says whether old contents may be lost."""
+    if path == STANDARD_OUTPUT:
+        if file_format is Format.PARQUET:
+            raise WrongUsageError("parquet needs a file: raftbook history export fills.parquet --format parquet")
+        yield _lines(sys.stdout, file_format, what)
+        return
+    try:
+        with _replaced_at_the_end(path, may_replace) as written:
+            if file_format is Format.PARQUET:
+                yield from _parquet(written, what)
+            else:
+                with written.open("w", encoding="utf-8", newline="") as file:
+                    yield _lines(file, file_format, what)
+    except OSError as error:
+        raise WrongUsageError(f"cannot write {path}: {error.strerror}") from error
+
+
+def _lines(file: Any, file_format: Format, what: str) -> Callable[[Json], object]:
+    if file_format is Format.CSV:
+        return row_writer(COLUMNS[what], file)
+    from raftbook.json_format import dumps
+
+    return lambda row: file.write(dumps(row).decode() + "\n")
+
+
+def _parquet(path: Path, what: str) -> Iterator[Callable[[Json], object]]:
+    """Numbers are 64-bit floats there, and times have nanoseconds. csv and jsonl keep all digits."""
+    try:
+        import pyarrow as pa
+        from pyarrow import parquet
+    except ModuleNotFoundError as error:
+        raise WrongUsageError("parquet needs another package: pip install pyarrow") from error
+    from msgspec.structs import fields
+
+    from raftbook.json_format import answers
+
+    documents = {
+        "fills": answers.Fill,
+        "orders": answers.EndedOrder,
+        "trades": answers.Trade,
+        "transfers": answers.TransferDone,
+    }
+
+    def type_of(name: str, hint: Any) -> Any:
+        if get_origin(hint) is Union:  # With UNSET: the field may be missing.
+            hint = get_args(hint)[0]
+        if name in TIME_FIELDS:
+            return pa.timestamp("ns", tz="UTC")
+        if hint in (answers.DecimalText, answers.SignedDecimalText):
+            return pa.float64()
+        if get_origin(hint) is Literal:
+            return pa.bool_() if get_args(hint) == (True,) else pa.string()
+        return pa.int64() if int in get_args(hint) else pa.string()
+
+    hints = {field.name: field.type for field in fields(documents[what])}
+    schema = pa.schema([(name, type_of(name, hints[name])) for name in COLUMNS[what]])
+    floats = [field.name for field in schema if field.type == pa.float64()]
+    rows: list[dict[str, Any]] = []
+
+    def flush() -> None:
+        if rows:
+            writer.write_table(pa.Table.from_pylist(rows, schema=schema))
+            rows.clear()
+
+    def write(document: Json) -> None:
+        rows.append({**document, **{name: float(document[name]) for name in floats if name in document}})
+        if len(rows) == _ROWS_PER_GROUP:
+            flush()
+
+    with path.open("wb") as file, parquet.ParquetWriter(file, schema) as writer:
+        yield write
+        flush()

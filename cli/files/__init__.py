@@ -1,0 +1,1 @@
+"""Orders from files: reading them, sending them, and trying them out."""

@@ -1,0 +1,395 @@
+"""`raftbook submit --file`: submits many commands in order, and prints their reports in the same order.
+
+A regular file is read and checked before anything is sent (order_file.py). A pipe is read line by line, so that a
+program can wait for the answer to one line before it writes the next. A line that is not a command gets a rejection in
+its place.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import stat
+import sys
+import time
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Callable, Iterator
+from pathlib import Path
+from tempfile import SpooledTemporaryFile
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import typer
+
+from cli.common.access import Access, talk
+from cli.common.decimals import NodeDecimals
+from cli.common.diagnosis import unknown_symbol
+from cli.common.submission import new_client_order_id
+from cli.display.errors import ExitCode, WrongUsageError, tell
+from cli.display.output import OutputFormat, print_json, progress_bar, wants_table
+from cli.display.render import report_line
+from cli.display.spreadsheet import report_writer
+from cli.files.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, lines_of_pipe, read_command
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
+from raftbook.order_files import Line
+from raftbook.vocabulary.types import Reason
+
+if TYPE_CHECKING:
+    from cli.display.tables import Json
+    from raftbook.client import RaftbookClient
+
+STDIN: Final = "-"
+SYMBOLS_NAMED: Final = 3
+"""How many unknown symbols are explained."""
+RANGES_NAMED: Final = 20
+"""How many ranges of repeated lines are named."""
+MEMORY_BYTES: Final = 1 << 24
+"""Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
+
+
+def submit_file(
+    file: str,
+    *,
+    access: Access,
+    output: OutputFormat | None,
+    batch: str | None,
+    from_line: int,
+    sheet: str | None = None,
+) -> None:
+    """Submits the commands in `file` ("-" is standard input) from a line on. Exits with 1 if one was refused.
+
+    If the connection breaks, prints the reports that have arrived, then raises OutcomeUnknownError or another error.
+    """
+    lost_answers = LostAnswers(default_path())
+    with opened(file) as descriptor, SpooledTemporaryFile(MEMORY_BYTES) as rows:
+        count = None
+        name = "standard input" if file == STDIN else file
+        status = os.fstat(descriptor)
+        # An empty file on standard input is treated like a pipe that ends at once.
+        if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
+            order_file = OrderFile(
+                name, lines_of_file(name, descriptor, NodeDecimals(access), sheet), rows, batch=batch or ""
+            )
+            count = order_file.count
+            commands = _in_turn(order_file.commands(from_line))
+        elif batch is None:
+            commands = _from_pipe(lines_of_pipe(name, descriptor, NodeDecimals(access), sheet), from_line, lost_answers)
+        else:
+            raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
+        bulk = BulkSubmission(commands, _writer(output), lost_answers)
+        try:
+            with progress_bar("submitting", count) as advance:
+                talk(access, lambda client: bulk.run(client, advance))
+        except OutcomeUnknownError as error:
+            raise bulk.broken_off(len(error.positions)) from error
+        except KeyboardInterrupt:
+            if sent := len(bulk.under_way):
+                tell(str(bulk.broken_off(sent)))
+            raise
+        except RaftbookError:
+            if bulk.counts:
+                tell(f"all lines before {bulk.next_line} were answered; to continue, {bulk.how_to_go_on}")
+            raise
+        finally:
+            if bulk.counts:
+                tell(bulk.summary())
+            if warning := bulk.warning_of_repeats():
+                tell(warning)
+            _save(lost_answers)
+        if not bulk.counts:
+            where = f"from line {from_line} on" if from_line > 1 else f"in {name}"
+            tell(f"nothing was submitted: there are no orders {where}")
+    if bulk.counts["accepted"] < bulk.counts.total():
+        raise typer.Exit(ExitCode.FAILED)
+
+
+class BulkSubmission:
+    """Submits commands through the client's pipeline, and writes their reports.
+
+    `commands` also yields the rejections of lines that are not commands. They are written in their place.
+    """
+
+    def __init__(
+        self, commands: AsyncIterator[FileCommand | Json], write: Callable[[Json], None], lost_answers: LostAnswers
+    ) -> None:
+        self.counts: Counter[str] = Counter()
+        """Reports by status."""
+        self._repeated = 0
+        """New orders that had been entered before."""
+        self._repeated_lines: list[range] = []
+        self._has_entered = False
+        """Whether another order was entered. The whole file under new ids would then enter that one twice."""
+        self._batch_helps = False
+        """Whether one of them has an id made from the file. Another --batch would change that id."""
+        self._unknown_symbols: dict[str, str | None] = {}
+        """Symbol -> a sentence that explains it, if there is one."""
+        self._commands = commands
+        self._write = write
+        self._lost_answers = lost_answers
+        self._unanswered: deque[FileCommand | Json] = deque()
+        """In the order of the lines: commands without an answer, and the rejections that wait behind them."""
+        self._line = 0
+        """The last line that was read."""
+        self._started_at = time.monotonic()
+
+    async def run(self, client: RaftbookClient, advance: Callable[[], None]) -> None:
+        """Submits all commands. Calls `advance` after each report."""
+        async for _, report in client.pipeline(self._documents()):
+            self._answer_refused()
+            command = self._unanswered.popleft()
+            assert isinstance(command, FileCommand), "refused lines before it are answered"
+            self._note(command, report)
+            self._answer(report)
+            advance()
+        self._answer_refused()
+        for symbol in list(self._unknown_symbols)[:SYMBOLS_NAMED]:
+            self._unknown_symbols[symbol] = await unknown_symbol(client, symbol)
+
+    @property
+    def under_way(self) -> list[FileCommand]:
+        """The commands that the client has taken and not answered yet."""
+        return [command for command in self._unanswered if isinstance(command, FileCommand)]
+
+    @property
+    def next_line(self) -> int:
+        """The first line without an answer."""
+        return self.under_way[0].line if self.under_way else self._line + 1
+
+    @property
+    def how_to_go_on(self) -> str:
+        return f"run the same command with --from-line {self.next_line}"
+
+    def summary(self) -> str:
+        total = self.counts.total()
+        elapsed_s = time.monotonic() - self._started_at
+        outcomes = ", ".join(f"{count:,} {status}" for status, count in sorted(self.counts.items()))
+        noun = "command" if total == 1 else "commands"
+        summary = f"{total:,} {noun} in {elapsed_s:.1f} s ({total / elapsed_s:,.0f}/s): {outcomes}"
+        if self._repeated:
+            orders = (
+                "1 order had been entered before and was"
+                if self._repeated == 1
+                else (f"{self._repeated:,} orders had been entered before and were")
+            )
+            summary += f"; {orders} not entered again"
+            if not self._has_entered:
+                remedy = "add --batch NAME with a new name" if self._batch_helps else "give them new client order ids"
+                summary += f"; to enter them again on purpose, {remedy}"
+        return "; ".join([summary, *filter(None, self._unknown_symbols.values())])
+
+    def warning_of_repeats(self) -> str:
+        """Empty unless only a part of the commands had been entered before."""
+        if not (self._repeated and self._has_entered):
+            return ""
+        named = self._repeated_lines[:RANGES_NAMED]
+        lines = ", ".join(f"{one[0]} to {one[-1]}" if len(one) > 1 else str(one[0]) for one in named)
+        if more := sum(map(len, self._repeated_lines[RANGES_NAMED:])):
+            lines += f' and {more:,} more (their reports say "duplicate")'
+        subject, these = (
+            (f"line {lines} was", "this line") if self._repeated == 1 else (f"lines {lines} were", "these lines")
+        )
+        if self._batch_helps:
+            why, how = "an equal order came before, from this file or another", "with --batch NAME, under a new name"
+        else:
+            why, how = "an order with the same client order id came before", "with new client order ids"
+        return (
+            f"warning: {subject} NOT entered, because {why}; to enter {these} anyway, submit a file with only "
+            f"{these} {how}; the whole file would enter its other orders twice"
+        )
+
+    def broken_off(self, sent: int) -> OutcomeUnknownError:
+        """Notes the first `sent` unanswered commands as lost. Returns the error that says how to continue."""
+        from raftbook.client.submitting import may_be_repeated
+
+        lost = self.under_way[:sent]
+        for command in lost:
+            if command.order_key is not None:
+                self._lost_answers.lose(command.order_key, command.client_order_id)
+        sentence = f"{len(lost):,} command{'s were' if len(lost) != 1 else ' was'} sent and not answered"
+        doubtful = [command for command in lost if not may_be_repeated(command.document)]
+        if doubtful:
+            first = doubtful[0]
+            sentence += (
+                f"; {len(doubtful):,} of them could be executed twice if sent again, the first on line {first.line} "
+                f"({first.document['op']}), so check `raftbook orders` first"
+            )
+        sentence += f"; when `raftbook cluster status` shows a leader, {self.how_to_go_on}"
+        if not doubtful:
+            sentence += "; each order is entered only once"
+        names = [command.client_order_id for command in lost if command.client_order_id]
+        return OutcomeUnknownError(sentence, client_order_ids=names)
+
+    async def _documents(self) -> AsyncIterator[Json]:
+        async for command in self._commands:
+            self._unanswered.append(command)
+            if isinstance(command, FileCommand):
+                self._line = command.line
+                yield command.document
+            else:
+                self._line = command["line"]
+                if len(self._unanswered) == 1:
+                    self._answer_refused()  # No report is outstanding, so write the rejection now.
+
+    def _answer_refused(self) -> None:
+        """Writes the rejections that no longer wait for an earlier command."""
+        while self._unanswered and not isinstance(entry := self._unanswered[0], FileCommand):
+            self._unanswered.popleft()
+            self._answer(entry)
+
+    def _note(self, command: FileCommand, report: Json) -> None:
+        if command.document["op"] == "new" and any(event.get("duplicate", False) for event in report["events"]):
+            self._repeated += 1
+            self._batch_helps |= command.client_order_id.startswith(MADE_ID_PREFIX)
+            follows = self._repeated_lines and self._repeated_lines[-1].stop >= command.line
+            first = self._repeated_lines.pop().start if follows else command.line
+            self._repeated_lines.append(range(first, command.line + 1))
+        elif command.document["op"] == "new":
+            self._has_entered |= report["status"] == "accepted"
+        if command.order_key is not None:
+            self._lost_answers.answer(command.client_order_id)
+        if report.get("reason") == Reason.UNKNOWN_SYMBOL.value:
+            self._unknown_symbols.setdefault(str(report["events"][0]["symbol"]))
+
+    def _answer(self, report: Json) -> None:
+        self.counts[report["status"]] += 1
+        self._write(report)
+
+
+async def _in_turn(commands: Iterator[FileCommand]) -> AsyncIterator[FileCommand | Json]:
+    for command in commands:
+        yield command
+
+
+async def _from_pipe(
+    lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers
+) -> AsyncIterator[FileCommand | Json]:
+    """The commands from a pipe or terminal, as their lines arrive."""
+    async for line in lines:
+        if line.number < from_line:
+            continue
+        try:
+            command = read_command(line)
+        except InvalidCommandError as error:
+            yield refusal(line, error)
+            continue
+        if command.order_key is not None:
+            command.document["client_order_id"] = lost_answers.take(command.order_key) or new_client_order_id()
+        yield command
+
+
+def refusal(line: Line, error: InvalidCommandError) -> Json:
+    """The rejection of a line that is not a command, in the form of a node's report."""
+    return {
+        "status": "rejected",
+        "reason": error.code,
+        "detail": str(error),
+        "field": error.field,
+        "line": line.number,
+        **dict.fromkeys(("origin", "origin_sequence", "log_index", "order")),
+        "events": [],
+    }
+
+
+@contextlib.contextmanager
+def opened(file: str) -> Iterator[int]:
+    if file == STDIN:
+        yield sys.stdin.fileno()
+        return
+    try:
+        stream = Path(file).open("rb")  # noqa: SIM115 (closed below; errors of its reader are not about the file)
+    except OSError as error:
+        raise WrongUsageError(
+            f"cannot read {file} ({error.strerror}); give a file of orders, or - for standard input"
+        ) from error
+    with stream:
+        yield stream.fileno()
+
+
+def _save(lost_answers: LostAnswers) -> None:
+    try:
+        lost_answers.save()
+    except OSError as error:
+        tell(
+            f"cannot save the ids of unanswered orders in {error.filename} ({error.strerror}); check `raftbook orders` "
+            "before you send any of these lines through a pipe again"
+        )
+
+
+def _writer(output: OutputFormat | None) -> Callable[[Json], None]:
+    if output is OutputFormat.CSV:
+        return report_writer()
+    if wants_table(output):
+        return lambda report: print(report_line(report), flush=True)
+    return print_json
+
+
+KEPT_S: Final = 12 * 3600
+"""Until the next trading day, when an equal order is a new one."""
+
+
+class LostOrder(msgspec.Struct):
+    """Equal orders have the same `key` (order_file.py). `lost_at` is in seconds since the epoch."""
+
+    key: int
+    lost_at: float
+
+
+def default_path() -> Path:
+    folder = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
+    return Path(folder) / "raftbook" / "lost-answers.json"
+
+
+class LostAnswers:
+    """Remembers orders whose answers were lost, in the file `path`. `save` writes changes back.
+
+    Lines from a pipe are new orders each time, even if they are equal. There is one exception: an order without a
+    `client_order_id` whose answer was lost. If its line comes again within KEPT_S, it gets its first id again, and the
+    exchange executes it once.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._known = _read(path)
+        self._waiting: dict[int, deque[str]] = {}
+        for client_order_id, order in self._known.items():
+            self._waiting.setdefault(order.key, deque()).append(client_order_id)
+        self._changes: dict[str, LostOrder | None] = {}
+        """None: it was answered."""
+
+    def take(self, key: int) -> str | None:
+        """The id of an equal order whose answer was lost. Returns each id once."""
+        waiting = self._waiting.get(key)
+        return waiting.popleft() if waiting else None
+
+    def lose(self, key: int, client_order_id: str) -> None:
+        self._changes[client_order_id] = LostOrder(key, time.time())
+
+    def answer(self, client_order_id: str) -> None:
+        if client_order_id in self._known:
+            self._changes[client_order_id] = None
+
+    def save(self) -> None:
+        """Updates the file, and keeps what another process has added meanwhile. Raises OSError."""
+        if not self._changes:
+            return
+        self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with self._path.with_suffix(".lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            changed = (_read(self._path) | self._changes).items()
+            orders = {name: order for name, order in changed if order is not None}
+            written = self._path.with_suffix(".new")
+            written.write_bytes(msgspec.json.encode(orders))
+            written.replace(self._path)
+            if not orders:
+                self._path.unlink()
+
+
+def _read(path: Path) -> dict[str, LostOrder]:
+    """The orders in the file that are not too old. Empty if the file cannot be read."""
+    try:
+        orders = msgspec.json.decode(path.read_bytes(), type=dict[str, LostOrder])
+    except (OSError, msgspec.DecodeError):
+        return {}
+    oldest = time.time() - KEPT_S
+    return {name: order for name, order in orders.items() if order.lost_at >= oldest}

@@ -1,0 +1,241 @@
+"""Reads commands from files, pipes and terminals.
+
+Lines from a pipe are read as they arrive, so that each gets its answer at once. A file is read and checked before the
+first command is sent.
+
+In a file, an order without a `client_order_id` gets one made from its fields, the number of equal orders after it, and
+the name of the batch. So an order keeps its id when other lines of its file are corrected, added or removed. An equal
+order of another file gets the same id, since nothing tells that file from a corrected one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from array import array
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from datetime import UTC, datetime
+from hashlib import blake2b
+from itertools import chain, count, pairwise
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from cli.display.errors import WrongUsageError, tell
+from raftbook.errors import ConfigError, InvalidCommandError
+from raftbook.json_format import Admit, Json, KeptConditions, command_from_json
+from raftbook.json_format.typed.iso_times import mistaken_unit
+from raftbook.json_format.typed.spellings import respelled
+from raftbook.order_files import Line, OrderFileReader, with_decided_numbers
+
+if TYPE_CHECKING:
+    from io import BufferedReader
+
+    from raftbook.json_format.decimals import Decimals
+    from raftbook.vocabulary.commands import Command
+
+CHUNK_BYTES: Final = 1 << 16
+LINES_NAMED: Final = 5
+"""How many lines that cannot be read a message names after the first."""
+
+MADE_ID_PREFIX: Final = "file-"
+"""The beginning of the ids that are made from a file."""
+
+_UNNAMED: Final = "unnamed"
+_encoder: Final = msgspec.json.Encoder(order="sorted")
+_document_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, msgspec.Raw])
+
+
+class FileCommand(NamedTuple):
+    """A command as it is sent. Equal orders have the same `order_key`; None if the command needs no id from us."""
+
+    line: int
+    document: Json
+    order_key: int | None
+
+    @property
+    def client_order_id(self) -> str:
+        """Empty where the command has none."""
+        return str(self.document.get("client_order_id", ""))
+
+
+def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[list[Line]]:
+    """Yields the commands that each chunk completes, as soon as it arrives.
+
+    Raises InvalidCommandError if the input as a whole has no orders.
+    """
+    while chunk := stream.read1(CHUNK_BYTES):
+        yield reader.feed(chunk)
+    yield reader.finish()
+
+
+async def lines_of_pipe(
+    name: str, descriptor: int, decimals: Decimals, sheet: str | None = None
+) -> AsyncIterator[Line]:
+    """Like `lines_of_file`, but yields each line as it arrives. Other tasks run while it waits."""
+    reader = OrderFileReader(is_live=True, sheet=sheet, today=datetime.now(UTC).date())
+    while True:
+        await _readable(descriptor)
+        chunk = os.read(descriptor, CHUNK_BYTES)
+        try:
+            lines = reader.feed(chunk) if chunk else reader.finish()
+        except InvalidCommandError as error:
+            raise WrongUsageError(f"{name}: {error}") from error
+        if not chunk:
+            _tell_notes(name, reader)
+        for line in lines:
+            yield with_decided_numbers(line, decimals)
+        if not chunk:
+            return
+
+
+async def _readable(file_descriptor: int) -> None:
+    """Returns when a read would not block.
+
+    A thread would outlive Ctrl-C. O_NONBLOCK would also affect standard output if both are the same terminal.
+    """
+    loop = asyncio.get_running_loop()
+    ready = asyncio.Event()
+    try:
+        loop.add_reader(file_descriptor, ready.set)
+    except PermissionError:
+        return  # A regular file, which can always be read.
+    try:
+        await ready.wait()
+    finally:
+        loop.remove_reader(file_descriptor)
+
+
+def command_of(line: Line, name_it: Callable[[], str], admit: Admit) -> Command:
+    """The command on a line. `name_it` makes a missing client order id. Raises InvalidCommandError."""
+    if line.text is None:
+        raise InvalidCommandError(line.fault)
+    return command_from_json(line.text, generate_client_order_id=name_it, admit=admit)
+
+
+def read_command(line: Line) -> FileCommand:
+    """The command on a line. A missing client order id is not added yet. Raises InvalidCommandError."""
+    is_unnamed = False
+
+    def name() -> str:
+        nonlocal is_unnamed
+        is_unnamed = True
+        return _UNNAMED
+
+    command = command_of(line, name, KeptConditions())
+    if mistake := mistaken_unit(getattr(command, "expire_time", None) or 0):
+        raise InvalidCommandError(f"expire_time: {mistake}", "expire_time")
+    document = _document_of(line.text or b"")
+    if not is_unnamed:
+        return FileCommand(line.number, document, None)
+    document.pop("client_order_id", None)  # It may be there as null.
+    key = int.from_bytes(blake2b(_encoder.encode(document), digest_size=8).digest())
+    return FileCommand(line.number, document, key)
+
+
+def _document_of(text: bytes | msgspec.Raw) -> Json:
+    """The fields of a JSON object. Values that we do not use stay as written, so that numbers are exact."""
+    values = respelled(_document_decoder.decode(text))
+    document: Json = {**values}
+    for name in ("op", "client_order_id"):
+        if name in values:
+            document[name] = msgspec.json.decode(values[name])
+    return document
+
+
+def lines_of_file(name: str, descriptor: int, decimals: Decimals, sheet: str | None = None) -> Iterator[Line]:
+    """The commands of a file in any format that OrderFileReader knows. At the end, tells the user what was skipped.
+
+    Raises WrongUsageError if the file as a whole has no orders.
+    """
+    reader = OrderFileReader(sheet=sheet, today=datetime.now(UTC).date())
+    try:
+        with os.fdopen(descriptor, "rb", closefd=False) as stream:
+            for line in chain.from_iterable(read_batches(stream, reader)):
+                yield with_decided_numbers(line, decimals)
+    except InvalidCommandError as error:
+        raise WrongUsageError(f"{name}: {error}; nothing was submitted") from error
+    _tell_notes(name, reader)
+
+
+def _tell_notes(name: str, reader: OrderFileReader) -> None:
+    for note in reader.notes:
+        tell(f"{name}, {note}")
+
+
+def read_commands(path: Path, *, symbol: str, account: str) -> list[Command]:
+    """All commands of a file. `symbol` and `account` are for commands that name none. Raises ConfigError."""
+    reader = OrderFileReader({"symbol": symbol, "account": account})
+    numbers = count(1)
+    place = str(path)
+    commands = []
+    try:
+        with path.open("rb") as stream:
+            for line in chain.from_iterable(read_batches(stream, reader)):
+                place = f"{path}, line {line.number}"
+                commands.append(command_of(line, lambda: f"order-{next(numbers)}", KeptConditions()))
+            place = str(path)
+    except OSError as error:
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
+    except InvalidCommandError as error:
+        raise ConfigError(f"{place}: {error}") from error
+    _tell_notes(str(path), reader)
+    return commands
+
+
+class OrderFile:
+    """The commands of a file in order, each with its id. They can be read once."""
+
+    def __init__(self, name: str, lines: Iterable[Line], rows: IO[bytes], *, batch: str = "") -> None:
+        """`rows` is an empty file that holds the commands until they are sent.
+
+        Raises WrongUsageError if a line is not a command, or if the file as a whole has no orders.
+        """
+        self.count = 0
+        self._batch = batch
+        self._rows = rows
+        keys = array("Q")
+        faults: list[tuple[int, InvalidCommandError]] = []
+        for line in lines:
+            try:
+                command = read_command(line)
+            except InvalidCommandError as error:
+                faults.append((line.number, error))
+                continue
+            self.count += 1
+            if command.order_key is not None:
+                keys.append(command.order_key)
+            self._rows.write(_encoder.encode((command.line, command.order_key, command.document)) + b"\n")
+        if faults:
+            raise WrongUsageError(_explained(name, faults))
+        self._equal_after = Counter(key for key, following in pairwise(sorted(keys)) if key == following)
+
+    def commands(self, first_line: int = 1) -> Iterator[FileCommand]:
+        """The commands from `first_line` on."""
+        self._rows.seek(0)
+        for row in self._rows:
+            line, key, text = _row_decoder.decode(row)
+            document = _document_of(text)
+            if key is not None:
+                equal_after = self._equal_after[key]
+                if equal_after:
+                    self._equal_after[key] -= 1
+                place = f"{equal_after} {self._batch}\n".encode(errors="surrogateescape")
+                name = blake2b(place + bytes(text), digest_size=12).hexdigest()
+                document["client_order_id"] = f"{MADE_ID_PREFIX}{name}"
+            if line >= first_line:
+                yield FileCommand(line, document, key)
+
+
+def _explained(name: str, faults: list[tuple[int, InvalidCommandError]]) -> str:
+    """`orders.jsonl, line 3: …; lines 7, 9 cannot be read either; nothing was submitted, …`. Pure."""
+    (first, error), *others = faults
+    sentence = f"{name}, line {first}: {error}"
+    if others:
+        numbers = ", ".join(str(number) for number, _ in others[:LINES_NAMED])
+        more = f" and {len(others) - LINES_NAMED:,} more" if len(others) > LINES_NAMED else ""
+        sentence += f"; line{'s' if len(others) > 1 else ''} {numbers}{more} cannot be read either"
+    return f"{sentence}; nothing was submitted; correct the file and submit it again"

@@ -1,0 +1,270 @@
+"""The commands of `raftbook`, and the modules that hold them.
+
+A command is loaded when it runs, since loading all of them takes longer than most commands.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from difflib import get_close_matches
+from functools import cached_property
+from importlib import import_module
+from typing import Any, Final, NamedTuple
+
+import typer
+from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
+
+from cli.common.repeated_options import Command
+from cli.display.errors import BROKEN_PIPE_EXIT_CODE, ExitCode, WrongUsageError, option_of, sentence_of, tell
+from cli.display.output import write_in_any_locale
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
+
+
+class PlainValue:
+    """Reads the value of one option or argument without pydantic, which takes longer to load than a whole command.
+
+    Our options are text or flags, or have their own parser. All others are read by `general`, which is Typer's.
+    """
+
+    def __init__(self, parameter: Any, general: Callable[[Any], Any]) -> None:
+        self._parameter = parameter
+        self._general = general
+        self._parser = parameter.type_descriptor.parameter_info.parser
+        self._type = parameter.type_descriptor.annotation
+
+    def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
+        is_list = param.multiple or param.nargs == -1
+        if value is None:
+            return () if is_list else None
+        if self._parser is not None:
+            return [self._parser(item) for item in value] if is_list else self._parser(value)
+        if self._type in (str, list[str]):
+            return value
+        return self._general(self._parameter).coerce(value, param=param, ctx=ctx)
+
+
+def read_values_plainly() -> None:
+    """Replaces Typer's reader in this process. Does nothing if this version of Typer works in another way."""
+    general = getattr(TyperOption, "get_runtime_param", None)
+    if general is None:
+        return
+    for kind in (TyperOption, TyperArgument):
+        setattr(kind, "get_runtime_param", lambda parameter: PlainValue(parameter, general))  # noqa: B010 (see mypy)
+
+
+read_values_plainly()
+
+WHOLE_SENTENCE: Final = 1_000
+"""The list of commands cuts a first sentence above this length. None is so long."""
+_NOT_ON_WINDOWS: Final = ("fcntl", "resource", "termios")
+"""Modules of Python that nodes need and Windows lacks."""
+
+
+class Place(NamedTuple):
+    """The module and name of a typer application.
+
+    If `is_group`, the application is the command itself, such as `raftbook node`. Otherwise the command is one of those
+    in the application.
+    """
+
+    module: str
+    application: str = "app"
+    is_group: bool = False
+
+
+PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
+    "Trade": {
+        **dict.fromkeys(
+            ("submit", "cancel", "cancel-all", "cancel-after", "replace", "orders"),
+            Place("cli.commands.trading.orders"),
+        ),
+        "fills": Place("cli.commands.trading.history"),
+        "balances": Place("cli.commands.trading.money"),
+    },
+    "Follow the market": {
+        **dict.fromkeys(("book", "trades", "instruments"), Place("cli.commands.trading.market")),
+        "watch": Place("cli.commands.trading.watch"),
+        "top": Place("cli.top.command"),
+        "history": Place("cli.commands.trading.history", "history_app", is_group=True),
+    },
+    "Operate a cluster": {
+        "verify": Place("cli.commands.operating.verify"),
+        **dict.fromkeys(("backup", "restore"), Place("cli.commands.operating.backup")),
+        "node": Place("cli.commands.operating.node", is_group=True),
+        "gateway": Place("cli.commands.operating.gateway", is_group=True),
+        "account": Place("cli.commands.operating.account", is_group=True),
+        "certs": Place("cli.commands.operating.certs", is_group=True),
+        "cluster": Place("cli.commands.operating.cluster", "cluster_app", is_group=True),
+        "instrument": Place("cli.commands.trading.market", "instrument_app", is_group=True),
+    },
+    "Manage money": {
+        "asset": Place("cli.commands.trading.money", "asset_app", is_group=True),
+        **dict.fromkeys(("deposit", "withdraw", "transfer"), Place("cli.commands.trading.money")),
+    },
+    "Without a cluster": {
+        "match": Place("cli.commands.match"),
+        "simulate": Place("cli.commands.simulate"),
+        "log": Place("cli.commands.log", is_group=True),
+    },
+    "See it work": {"demo": Place("cli.demo.command"), "bench": Place("cli.commands.bench")},
+}
+"""The commands by the headings of `raftbook --help`."""
+
+
+PLACES: Final = {name: (panel, place) for panel, places in PANELS.items() for name, place in places.items()}
+
+
+def _registered(application: typer.Typer, name: str) -> Any:
+    return next(
+        info
+        for info in application.registered_commands
+        if name == (info.name or info.callback.__name__.replace("_", "-"))  # type: ignore[union-attr]
+    )
+
+
+class Group(TyperGroup):
+    """Commands that belong together."""
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        """Writes the plain help: the commands under their headings, each with its whole first sentence."""
+        panels: dict[str, list[tuple[str, str]]] = {}
+        for name in self.list_commands(ctx):
+            command = self.get_command(ctx, name)
+            if command is not None and not command.hidden:
+                panel = getattr(command, "rich_help_panel", None) or "Commands"
+                panels.setdefault(panel, []).append((name, command.get_short_help_str(WHOLE_SENTENCE)))
+        width = max((len(name) for rows in panels.values() for name, _ in rows), default=0)
+        for panel, rows in panels.items():
+            with formatter.section(panel):
+                formatter.write_dl([(name.ljust(width), sentence) for name, sentence in rows])
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Returns the command's name, the command, and the other arguments."""
+        plural = f"{ctx.info_name}s"
+        if args[0] == "list" and plural in PLACES:
+            ctx.fail(f"No such command 'list'. Did you mean `raftbook {plural}`?")
+        return super().resolve_command(ctx, args)
+
+
+class RootGroup(Group):
+    """`raftbook` itself: loads the command that the user typed, and turns errors into messages and exit codes."""
+
+    def __init__(self, **attributes: Any) -> None:
+        super().__init__(**attributes)
+        del self.commands  # Typer has set an empty dict.
+        self.suggest_commands = False  # Typer would load them all; see `resolve_command`.
+
+    @cached_property
+    def commands(self) -> dict[str, Any]:  # type: ignore[override]
+        """All commands, for programs that describe them. This takes long, so nothing here uses it."""
+        return {name: self._load(name) for name in PLACES}
+
+    def _load(self, name: str) -> Any:
+        panel, place = PLACES[name]
+        application = getattr(import_module(place.module), place.application)
+        for info in application.registered_commands:
+            info.cls = Command
+        holder = typer.Typer(rich_markup_mode=self.rich_markup_mode)
+        if place.is_group:
+            holder.add_typer(application, name=name, cls=Group)
+        else:
+            holder.registered_commands = [_registered(application, name)]
+        command: Any = typer.main.get_group(holder).commands[name]
+        command.rich_help_panel = panel
+        return command
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        del ctx
+        return list(PLACES)
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        """The command as lists show it: with its help, but without its options."""
+        del ctx
+        if cmd_name not in PLACES:
+            return None
+        panel, place = PLACES[cmd_name]
+        application = getattr(import_module(place.module), place.application)
+        text = application.info.help if place.is_group else _registered(application, cmd_name).callback.__doc__
+        return TyperCommand(cmd_name, help=text, rich_help_panel=panel, rich_markup_mode=self.rich_markup_mode)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Loads the command that `args` begin with. Returns its name, the command, and the other arguments."""
+        if args[0] not in PLACES:
+            groups = [name for name, (_, place) in PLACES.items() if place.is_group]
+            meant = [f"`raftbook {group} {args[0]}`" for group in groups if args[0] in self._load(group).commands]
+            if meant := meant or [f"'{name}'" for name in get_close_matches(args[0], PLACES)]:
+                ctx.fail(f"No such command '{args[0]}'. Did you mean {' or '.join(meant)}?")
+        name, command, rest = super().resolve_command(ctx, args)
+        if name is not None:  # A shell may complete a line with an unknown command.
+            command = self._load(name)
+        return name, command, rest
+
+    def invoke(self, ctx: Any) -> Any:
+        try:
+            result = super().invoke(ctx)
+            sys.stdout.flush()
+        except RaftbookError as error:
+            tell(sentence_of(error))
+            is_usage = isinstance(error, WrongUsageError | InvalidCommandError)
+            unknown = isinstance(error, OutcomeUnknownError)
+            code = ExitCode.WRONG_USAGE if is_usage else ExitCode.OUTCOME_UNKNOWN if unknown else ExitCode.FAILED
+            raise typer.Exit(code) from error
+        except ModuleNotFoundError as error:
+            if error.name not in _NOT_ON_WINDOWS:
+                raise
+            tell("this command does not run on Windows; use raftbook in WSL (`wsl --install`), on Linux or on macOS")
+            raise typer.Exit(ExitCode.FAILED) from error
+        except UnicodeEncodeError as error:
+            if error.reason != "surrogates not allowed":  # Python keeps unreadable bytes of arguments as surrogates.
+                raise
+            tell("an argument has characters that this locale cannot read; check it, or set LC_ALL=C.UTF-8")
+            raise typer.Exit(ExitCode.WRONG_USAGE) from error
+        except BrokenPipeError as error:
+            # Redirect standard output to the null device, so that Python's last flush does not fail as well.
+            null = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(null, sys.stdout.fileno())
+            os.close(null)
+            raise typer.Exit(BROKEN_PIPE_EXIT_CODE) from error
+        return result
+
+    def main(
+        self,
+        args: Sequence[str] | None = None,
+        prog_name: str | None = None,
+        complete_var: str | None = None,
+        standalone_mode: bool = True,
+        windows_expand_args: bool = True,
+        **extra: Any,
+    ) -> Any:
+        """Runs the command in `args` and exits with its code. Returns the code instead if `standalone_mode` is off."""
+        write_in_any_locale()
+        try:
+            exit_code = super().main(args, prog_name, complete_var, False, windows_expand_args, **extra)
+        except typer.TyperException as error:
+            exit_code = _tell_usage_error(error)
+        except typer.Abort:
+            exit_code = ExitCode.FAILED
+        if standalone_mode:
+            sys.exit(exit_code if isinstance(exit_code, int) else ExitCode.DONE)
+        return exit_code
+
+
+def _tell_usage_error(error: typer.TyperException) -> int:
+    """Prints what is wrong with an option or argument, and where the help is. Returns the exit code."""
+    context = getattr(error, "ctx", None)
+    if context is not None and hasattr(error, "possibilities"):
+        # An unknown option may be named like a JSON field, such as --time-in-force: suggest the option for it (--tif).
+        options = {option_of(one.name): one.opts for one in context.command.params if one.param_type_name == "option"}
+        error.possibilities = options.get(error.option_name, error.possibilities)  # type: ignore[attr-defined]
+    message = error.format_message().strip().rstrip(".")
+    if getattr(error, "option_name", "")[1:2].isdigit():  # No option begins with a digit, so -5 was meant as a value.
+        message = "A number cannot be negative here; write -- before a name that begins with -"
+    if not message or message.startswith("Usage: "):
+        # No command was named, so the message is the help. On a terminal it has been shown already.
+        print(message, file=sys.stderr, end="\n" if message else "")
+        return error.exit_code
+    command = context.command_path if context is not None else "raftbook"
+    tell(f"{message[0].lower()}{message[1:]} (see '{command} --help')")
+    return error.exit_code

@@ -1,0 +1,381 @@
+"""The naive engine: a slow and simple exchange, written from the matching rules alone (engine/SEMANTICS.md).
+
+It takes the same commands as `raftbook.engine.Exchange` and returns the same events, but shares no logic with it. It
+keeps everything in lists, which it searches from end to end. It leaves out the text of a refusal (`Rejection.detail`).
+
+    naive_exchange.py    the log, and what each command does
+    naive_terms.py       what a new or replaced order says, and why it is refused
+    naive_matching.py    how orders trade, which stops follow, auctions
+    naive_records.py     orders, books, and the events
+    naive_money.py       assets, balances, fees and transfers
+    naive_members.py     API keys and nodes of the cluster
+
+Each command costs O(orders known) or more, so this is for logs of some thousand commands.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from raftbook.simulation.oracle.naive_matching import arrive, auction_of, change_status, elect_stops, uncross
+from raftbook.simulation.oracle.naive_members import NaiveKeys, NaiveNodes
+from raftbook.simulation.oracle.naive_money import NaiveMoney
+from raftbook.simulation.oracle.naive_records import (
+    LARGEST,
+    NaiveBook,
+    NaiveOrder,
+    NaiveRecords,
+    RefusedError,
+    content_of,
+    refuse_unless,
+)
+from raftbook.simulation.oracle.naive_terms import judge_instrument, judge_new_order, judge_replaced_order
+from raftbook.vocabulary import commands
+from raftbook.vocabulary.commands import Command, Entry, NewOrder
+from raftbook.vocabulary.events import (
+    AccountEvent,
+    AuctionEvent,
+    LevelEvent,
+    MassCanceled,
+    OrderState,
+    Rejection,
+    Ticked,
+)
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.records import AccountRecord
+from raftbook.vocabulary.types import (
+    CLOSED_ORDERS_KEPT,
+    MOST_KEYS,
+    NO_ORIGIN,
+    AccountStatus,
+    EventKind,
+    OrderStatus,
+    Reason,
+    TradingStatus,
+)
+
+
+class NaiveExchange(NaiveRecords):
+    def __init__(
+        self, closed_orders_kept: int = CLOSED_ORDERS_KEPT, most_keys: int = MOST_KEYS, feature_level: int = 1
+    ) -> None:
+        super().__init__(closed_orders_kept, feature_level)
+        self.money = NaiveMoney(self)
+        self.keys = NaiveKeys(self, most_keys)
+        self.nodes = NaiveNodes(self)
+        self._executed: set[tuple[str, int]] = set()  # Every (origin, sequence) there was.
+        self._refusals: list[tuple[NewOrder, Reason, int]] = []
+        """Refused orders, why, and until when they are remembered; the oldest first."""
+
+    # The log.
+
+    def apply(self, log_index: int, entry: Entry) -> list[Execution]:
+        """Execute what is the next of its origin; pass over what was executed before, or leaves a gap.
+
+        Expired orders go before, the indications of auctions follow.
+        """
+        self.log_index = log_index
+        self.time = max(self.time, entry.timestamp)
+        self._expire()
+        executions = self._of_the_entry()
+        for run in entry.runs:
+            for sequence, command in enumerate(run.commands, run.first_sequence):
+                is_next = sequence == 1 or (run.origin, sequence - 1) in self._executed
+                if is_next and (run.origin, sequence) not in self._executed:
+                    self._executed.add((run.origin, sequence))
+                    executions.append(self._execute(run.origin, sequence, command))
+        self._indicate()
+        return executions + self._of_the_entry()
+
+    def _of_the_entry(self) -> list[Execution]:
+        """The events that no submission caused, if there are any, as an execution."""
+        events, self.events = tuple(self.events), []
+        return [Execution(NO_ORIGIN, 0, self.log_index, self.time, True, None, events)] if events else []
+
+    @property
+    def next_expiry(self) -> int | None:
+        """When the first of the live orders expires, or the orders of an account are canceled."""
+        times = [order.expire_time for order in self.live()]
+        times += [account.cancel_at for account in self.accounts.values()]
+        return min((time for time in times if time is not None), default=None)
+
+    def _expire(self) -> None:
+        for order in sorted(self.live(), key=lambda order: (order.expire_time or 0, order.order_id)):
+            if order.expire_time is not None and order.expire_time <= self.time:
+                self.cancel(order, Reason.EXPIRED, status=OrderStatus.EXPIRED)
+        for account in sorted(self.accounts.values(), key=lambda account: (account.cancel_at or 0, account.account)):
+            if account.cancel_at is not None and account.cancel_at <= self.time:
+                self._cancel_account(account.account, Reason.CANCEL_AFTER)
+                self._change_account(account.account, cancel_at=None)
+
+    def _indicate(self) -> None:
+        for symbol, book in self.books.items():
+            if book.status is TradingStatus.AUCTION and (auction := auction_of(book)) != book.told:
+                book.told = auction
+                self.tell_of(symbol, AuctionEvent, EventKind.INDICATIVE_CHANGED, *auction)
+
+    def _execute(self, origin: str, sequence: int, command: Command) -> Execution:
+        command = self._of_this_level(command)
+        accepted = True
+        try:
+            order = self._carry_out(command)
+            for book in self.books.values():
+                elect_stops(self, book)
+        except RefusedError as refused:
+            order = self._reject(command, refused)
+            accepted = False
+        events, self.events = tuple(self.events), []
+        state = None if order is None else order.state()
+        return Execution(origin, sequence, self.log_index, self.time, accepted, state, events)
+
+    def _of_this_level(self, command: Command) -> Command:
+        """What the command is at the feature level."""
+        if self.feature_level < commands.FIRST_LEVELS.get(type(command), 1):
+            return commands.UNKNOWN_TYPE
+        fields_known = commands.field_counts(type(command), self.feature_level)[-1]
+        if any(field is not None for field in command[fields_known:]):
+            return commands.Malformed("wrong number of fields for this command type")
+        return command
+
+    def _carry_out(self, command: Command) -> NaiveOrder | None:
+        """Returns the order that the command places or names."""
+        # The first four may be copies of what is known, whenever they come.
+        if not isinstance(
+            command, NewOrder | commands.Deposit | commands.Withdraw | commands.Transfer | commands.Malformed
+        ):
+            self._refuse_late(command)
+        match command:
+            case NewOrder():
+                return self._new_order(command)
+            case commands.CancelOrder():
+                return self._cancel_order(command)
+            case commands.ReplaceOrder():
+                return self._replace_order(command)
+            case commands.CancelAll():
+                self._cancel_all(command)
+            case commands.AddInstrument():
+                self._add_instrument(command)
+            case commands.SetStatus():
+                self._set_status(command)
+            case commands.Uncross():
+                refuse_unless(self._book(command.symbol).status is TradingStatus.AUCTION, Reason.NOT_IN_AUCTION)
+                self._set_status(command)
+            case commands.Tick():
+                self.tell(Ticked, EventKind.TICKED)
+            case commands.CreateKey():
+                self.keys.create(command)
+            case commands.RevokeKey():
+                self.keys.revoke(command)
+            case commands.RaiseLevel():
+                self._raise_level(command)
+            case commands.AddNode():
+                self.nodes.add(command)
+            case commands.PromoteNode():
+                self.nodes.promote(command)
+            case commands.RemoveNode():
+                self.nodes.remove(command)
+            case commands.AddAsset():
+                self.money.add_asset(command)
+            case commands.Deposit() | commands.Withdraw() | commands.Transfer():
+                if not self.money.is_repeated(command):
+                    self._refuse_late(command)
+                    self.money.transfer(command)
+            case commands.SetFees():
+                self.money.set_fees(self._book(command.symbol), command)
+            case commands.SetCredit():
+                self.money.set_credit(command)
+            case commands.SetAccountStatus():
+                if command.status is AccountStatus.BLOCKED:
+                    self._cancel_account(command.account, Reason.ACCOUNT_BLOCKED)
+                self._change_account(command.account, status=command.status)
+            case commands.CancelAfter():
+                cancel_at = min(self.time + command.timeout_s * 10**9, LARGEST)
+                self._change_account(command.account, cancel_at=cancel_at if command.timeout_s else None)
+            case commands.Malformed():
+                raise RefusedError(Reason.MALFORMED)
+        return None
+
+    def _reject(self, command: Command, refused: RefusedError) -> NaiveOrder | None:
+        """Returns the order that the refused command names."""
+        order, symbol = None, getattr(command, "symbol", None)
+        if isinstance(command, commands.CancelOrder | commands.ReplaceOrder):
+            order = self.known(command.account, command.order_id, command.client_order_id)
+            symbol = None if order is None else order.command.symbol
+        elif isinstance(command, NewOrder) and refused.reason is Reason.DUPLICATE_CLIENT_ORDER_ID:
+            order = self.known(command.account, None, command.client_order_id)
+        self.tell_of(
+            symbol if symbol in self.books else None,
+            Rejection,
+            commands.REFUSALS.get(type(command), EventKind.COMMAND_REJECTED),
+            command,
+            refused.reason,
+            order=None if order is None else order.state(),
+            duplicate=refused.duplicate,
+        )
+        return order
+
+    # New orders.
+
+    def _new_order(self, command: NewOrder) -> NaiveOrder:
+        known = self.known(command.account, None, command.client_order_id)
+        if known is not None:
+            return self._repeated_order(command, known)
+        self._refuse_again(command)
+        self._refuse_late(command)
+        try:
+            self._refuse_blocked(command.account)
+            order = judge_new_order(self, self._book(command.symbol), command)
+        except RefusedError as refused:
+            self._remember_refusal(command, refused.reason)
+            raise
+        self._refusals = [refusal for refusal in self._refusals if not _is_same_id(refusal[0], command)]
+        self.order_count += 1
+        self.orders.append(order)
+        self.tell_order(EventKind.ORDER_ACCEPTED, order)
+        if order.status is OrderStatus.UNTRIGGERED:
+            self.note_arrival(order)
+            self.book_of(order).untriggered.append(order)
+        else:
+            arrive(self, order)
+        return order
+
+    def _repeated_order(self, command: NewOrder, known: NaiveOrder) -> NaiveOrder:
+        # The same mode of self-trade prevention may be named in one of them, and be the instrument's in the other.
+        mode = command.self_trade_prevention or self.book_of(known).instrument.self_trade_prevention
+        first, again = (content_of(order._replace(self_trade_prevention=None)) for order in (known.command, command))
+        refuse_unless(again == first and mode is known.self_trade_prevention, Reason.DUPLICATE_CLIENT_ORDER_ID)
+        self.tell_order(EventKind.ORDER_ACCEPTED, known, duplicate=True)
+        return known
+
+    def _refuse_again(self, command: NewOrder) -> None:
+        """A copy of an order that was refused, while the time of any copy answered so far has not passed."""
+        self._refusals = [refusal for refusal in self._refusals if self.time <= refusal[2]]
+        for place, (refused, reason, last_moment) in enumerate(self._refusals):
+            if _is_same_id(refused, command) and content_of(refused) == content_of(command):
+                self._refusals[place] = (refused, reason, max(last_moment, command.not_after or 0))
+                raise RefusedError(reason, duplicate=True)
+
+    def _remember_refusal(self, command: NewOrder, reason: Reason) -> None:
+        if command.not_after is None:
+            return
+        self._refusals.append((command, reason, command.not_after))
+        of_account = [refusal for refusal in self._refusals if refusal[0].account == command.account]
+        if len(of_account) > self.closed_orders_kept:
+            self._refusals.remove(of_account[0])
+        elif self.feature_level > 1 and len(self._refusals) > 50 * self.closed_orders_kept:
+            self._refusals.remove(min(self._refusals, key=lambda refusal: refusal[2]))
+
+    # Changes and cancels.
+
+    def _cancel_order(self, command: commands.CancelOrder) -> NaiveOrder:
+        order = self._live_order(command)
+        refuse_unless(self.book_of(order).status is not TradingStatus.CLOSED, Reason.INSTRUMENT_CLOSED)
+        self.cancel(order, Reason.REQUESTED)
+        return order
+
+    def _replace_order(self, command: commands.ReplaceOrder) -> NaiveOrder:
+        self._refuse_blocked(command.account)
+        order = self._live_order(command)
+        wanted = judge_replaced_order(self, order, command)
+        if wanted.quantity <= order.filled_quantity:
+            self.cancel(order, Reason.REPLACED_TO_ZERO)
+            return order
+        order.fees = wanted.fees
+        terms = (wanted.price, wanted.stop_price, wanted.display_quantity, wanted.expire_time)
+        is_lower = terms == (order.price, order.stop_price, order.display_quantity, order.expire_time) and (
+            wanted.quantity <= order.quantity
+        )
+        if is_lower:
+            order.lower_to(wanted.quantity)
+        else:
+            order.price, order.stop_price, order.display_quantity, order.expire_time = terms
+            order.quantity, order.tip = wanted.quantity, None
+        self.tell_order(EventKind.ORDER_REPLACED, order)
+        if not is_lower and order.status is OrderStatus.UNTRIGGERED:
+            self.note_arrival(order)
+        elif not is_lower:
+            self.book_of(order).resting.remove(order)
+            arrive(self, order)
+        return order
+
+    def _cancel_all(self, command: commands.CancelAll) -> None:
+        account, symbol, side, _ = command
+        if symbol is not None:
+            refuse_unless(self._book(symbol).status is not TradingStatus.CLOSED, Reason.INSTRUMENT_CLOSED)
+        canceled_count = 0
+        for order in self.live(account):
+            is_named = symbol in (None, order.command.symbol) and side in (None, order.command.side)
+            if is_named and self.book_of(order).status is not TradingStatus.CLOSED:
+                self.cancel(order, Reason.MASS_CANCEL)
+                canceled_count += 1
+        self.tell(MassCanceled, EventKind.MASS_CANCELED, account, symbol, side, canceled_count)
+
+    def _add_instrument(self, command: commands.AddInstrument) -> None:
+        book = self.books.get(command.symbol)
+        if book is not None:
+            gives_assets = command.base_asset is not None or command.quote_asset is not None
+            has_none = book.instrument.base_asset is None
+            is_still = book.status is TradingStatus.CLOSED and book.resting + book.untriggered == []
+            refuse_unless(gives_assets and has_none and is_still, Reason.INSTRUMENT_EXISTS)
+        instrument = judge_instrument(command, self.money.assets)
+        if book is None:
+            book = self.books[command.symbol] = NaiveBook(instrument)
+        else:
+            without_money = instrument._replace(
+                base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None
+            )
+            refuse_unless(without_money == book.instrument, Reason.INSTRUMENT_EXISTS)
+            book.instrument = instrument
+        self.tell_instrument(EventKind.INSTRUMENT_ADDED, book)
+
+    def _set_status(self, command: commands.SetStatus | commands.Uncross) -> None:
+        book = self._book(command.symbol)
+        if command.status is TradingStatus.TRADING or isinstance(command, commands.Uncross):
+            uncross(self, book)
+        change_status(self, book, command.status)
+
+    def _raise_level(self, command: commands.RaiseLevel) -> None:
+        if self.feature_level == 1 < command.level:
+            self.closed.sort(key=lambda order: order.order_id)
+        if self.feature_level == 3 < command.level:
+            self.money.leave_level_3()
+        self.feature_level = max(self.feature_level, command.level)
+        self.tell(LevelEvent, EventKind.LEVEL_RAISED, self.feature_level)
+
+    # Accounts.
+
+    def _cancel_account(self, account: str, reason: Reason) -> None:
+        for order in self.live(account):
+            self.cancel(order, reason)
+
+    def _change_account(self, name: str, **changes: Any) -> None:
+        record = self.accounts[name] = self.account(name)._replace(**changes)
+        if record == AccountRecord(name):
+            del self.accounts[name]
+        self.tell(AccountEvent, EventKind.ACCOUNT_CHANGED, record)
+
+    # What a command names.
+
+    def _refuse_blocked(self, account: str) -> None:
+        refuse_unless(self.account(account).status is not AccountStatus.BLOCKED, Reason.ACCOUNT_BLOCKED)
+
+    def _refuse_late(self, command: Command) -> None:
+        refuse_unless(command.not_after is None or self.time <= command.not_after, Reason.SUBMISSION_EXPIRED)
+
+    def _book(self, symbol: str) -> NaiveBook:
+        refuse_unless(symbol in self.books, Reason.UNKNOWN_SYMBOL)
+        return self.books[symbol]
+
+    def _live_order(self, command: commands.CancelOrder | commands.ReplaceOrder) -> NaiveOrder:
+        order = self.known(command.account, command.order_id, command.client_order_id)
+        if order is None or not order.is_live:
+            raise RefusedError(Reason.UNKNOWN_ORDER)
+        return order
+
+    def all_orders(self, *, open_only: bool) -> list[OrderState]:
+        """Of every account, by order id; an untriggered stop counts as open."""
+        return [order.state() for order in (self.live() if open_only else self.orders)]
+
+
+def _is_same_id(one: NewOrder, other: NewOrder) -> bool:
+    return (one.account, one.client_order_id) == (other.account, other.client_order_id)

@@ -1,0 +1,278 @@
+"""How the naive engine trades: an order that arrives, the stops that follow, and auctions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from operator import attrgetter
+
+from raftbook.simulation.oracle.naive_records import LARGEST, NaiveBook, NaiveOrder, NaiveRecords
+from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Indication
+from raftbook.vocabulary.types import (
+    EventKind,
+    OrderStatus,
+    Reason,
+    SelfTradePrevention,
+    Side,
+    TimeInForce,
+    TradingStatus,
+)
+
+
+def arrive(records: NaiveRecords, order: NaiveOrder) -> None:
+    """An order that is in no book comes to it: trades, then rests or is canceled; in an auction it joins the others."""
+    book = records.book_of(order)
+    records.note_arrival(order)
+    if book.status is TradingStatus.AUCTION:
+        _rest(records, order)
+    elif order.command.time_in_force is TimeInForce.FOK and not _could_fill(book, order):
+        records.cancel(order, Reason.FOK)
+    else:
+        _take(records, book, order)
+
+
+def _take(records: NaiveRecords, book: NaiveBook, order: NaiveOrder) -> None:
+    last_price, best_price = book.last_price, None
+    stopped_by: Reason | None = None
+    while order.leaves_quantity > 0 and (makers := book.makers_for(order)):
+        maker, price = makers[0], makers[0].limit
+        best_price = best_price or price
+        quantity = min(maker.visible_quantity, order.leaves_quantity)
+        stopped_by = obstacle(book, order, maker, best_price, last_price)
+        if stopped_by is Reason.SELF_TRADE:
+            stopped_by = None
+            _prevent(records, maker, order)
+            continue
+        if stopped_by is None and order.notional + quantity * price > LARGEST:
+            stopped_by = Reason.OUT_OF_RANGE
+        if stopped_by is not None:
+            break
+        records.trade(maker, order, price, quantity)
+        _after_trade(records, maker)
+    if not order.is_live:
+        return
+    if stopped_by is Reason.VOLATILITY:
+        change_status(records, book, TradingStatus.AUCTION, Reason.VOLATILITY)
+    if order.leaves_quantity == 0:
+        records.close(order, OrderStatus.FILLED)
+    elif order.may_rest and stopped_by is not Reason.OUT_OF_RANGE:
+        _rest(records, order)
+    else:
+        records.cancel(order, stopped_by or (Reason.NO_LIQUIDITY if order.price is None else Reason.IOC))
+
+
+def _could_fill(book: NaiveBook, order: NaiveOrder) -> bool:
+    """Whether all of an order would trade: what `_take` does, played with copies."""
+    taker, queue = replace(order), [replace(maker) for maker in book.makers_for(order)]
+    best_price = queue[0].limit if queue else 0
+    while queue and taker.leaves_quantity > 0:
+        maker = queue.pop(0)
+        stopped_by = obstacle(book, taker, maker, best_price, book.last_price)
+        if stopped_by is Reason.SELF_TRADE and taker.self_trade_prevention is SelfTradePrevention.CANCEL_OLDEST:
+            continue
+        quantity = min(maker.visible_quantity, taker.leaves_quantity)
+        if stopped_by is not None or taker.notional + quantity * maker.limit > LARGEST:
+            return False
+        maker.take(quantity, maker.limit)
+        taker.take(quantity, maker.limit)
+        if maker.leaves_quantity > 0:
+            maker.tip = maker.full_tip
+            level = [other for other in queue if other.price == maker.price]
+            queue.insert(len(level), maker)
+    return taker.leaves_quantity == 0
+
+
+def sellers_for(book: NaiveBook, order: NaiveOrder) -> list[NaiveOrder]:
+    """Those that a market order could buy from as the book stands, the best first."""
+    found: list[NaiveOrder] = []
+    makers = book.makers_for(order)
+    for maker in makers:
+        stopped_by = obstacle(book, order, maker, makers[0].limit, book.last_price)
+        if stopped_by is None:
+            found.append(maker)
+        elif stopped_by is not Reason.SELF_TRADE:
+            break
+    return found
+
+
+def obstacle(
+    book: NaiveBook, taker: NaiveOrder, maker: NaiveOrder, best_price: int, last_price: int | None
+) -> Reason | None:
+    """Why the two do not trade. `best_price` is the first that the taker met, `last_price` that of before it came."""
+    band, protection = book.instrument.price_band, book.instrument.market_protection
+    if taker.price is None and not is_inside(maker.limit, best_price, protection):
+        return Reason.MARKET_PROTECTION
+    if maker.command.account == taker.command.account and taker.self_trade_prevention is not SelfTradePrevention.NONE:
+        return Reason.SELF_TRADE
+    return None if is_inside(maker.limit, last_price, band) else Reason.VOLATILITY
+
+
+def is_inside(price: int, reference: int | None, band: int | None) -> bool:
+    """Whether a price is no further than `band`, in hundredths of a percent, from another, if there are both."""
+    if reference is None or band is None:
+        return True
+    return reference * (10_000 - band) <= price * 10_000 <= reference * (10_000 + band)
+
+
+def _prevent(records: NaiveRecords, maker: NaiveOrder, taker: NaiveOrder) -> None:
+    if taker.self_trade_prevention is SelfTradePrevention.DECREMENT_AND_CANCEL:
+        both = min(maker.leaves_quantity, taker.leaves_quantity)
+        for order, other in ((maker, taker), (taker, maker)):
+            if order.leaves_quantity == both:
+                records.cancel(order, Reason.SELF_TRADE, other)
+            else:
+                order.lower_to(order.quantity - both)
+                records.tell_order(EventKind.ORDER_RESTATED, order, Reason.SELF_TRADE, other)
+        return
+    if taker.self_trade_prevention is not SelfTradePrevention.CANCEL_NEWEST:
+        records.cancel(maker, Reason.SELF_TRADE, taker)
+    if taker.self_trade_prevention is not SelfTradePrevention.CANCEL_OLDEST:
+        records.cancel(taker, Reason.SELF_TRADE, maker)
+
+
+def _after_trade(records: NaiveRecords, order: NaiveOrder) -> None:
+    """A waiting order that has traded is filled, or was paid too much to wait on, or shows its next tip, or stays."""
+    if order.leaves_quantity == 0:
+        records.close(order, OrderStatus.FILLED)
+    elif order.largest_notional() > LARGEST:
+        records.cancel(order, Reason.OUT_OF_RANGE)
+    elif order.tip == 0:
+        order.tip = order.full_tip
+        records.note_arrival(order)
+        records.tell_order(EventKind.ORDER_RESTATED, order, Reason.ICEBERG_REFRESH)
+
+
+def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
+    """What cannot rest is canceled: a sell that was paid more than it asked for, a stop that finds too much there."""
+    book = records.book_of(order)
+    level_is_too_large = order.price is not None and book.level_quantity(order) > LARGEST
+    if order.largest_notional() > LARGEST or level_is_too_large:
+        records.cancel(order, Reason.OUT_OF_RANGE)
+    else:
+        order.tip = order.full_tip
+        book.resting.append(order)
+
+
+def elect_stops(records: NaiveRecords, book: NaiveBook) -> None:
+    """Runs after every command. Triggered stops are executed one by one, and those that their trades trigger follow."""
+    elected: list[NaiveOrder] = []
+    while book.status in (TradingStatus.TRADING, TradingStatus.AUCTION):
+        last = book.last_price
+        if last is not None:
+            through = [(-abs((stop.stop_price or 0) - last), stop.arrival, stop) for stop in book.untriggered]
+            for _, _, stop in sorted(through):
+                stop_price = stop.stop_price or 0
+                if last >= stop_price if stop.buys else last <= stop_price:
+                    book.untriggered.remove(stop)
+                    elected.append(stop)
+        if not elected:
+            break
+        order = elected.pop(0)
+        order.status = OrderStatus.OPEN
+        records.tell_order(EventKind.ORDER_TRIGGERED, order)
+        arrive(records, order)
+
+
+# Auctions.
+
+
+def change_status(records: NaiveRecords, book: NaiveBook, status: TradingStatus, reason: Reason | None = None) -> None:
+    if status is not book.status:
+        book.told = NO_INDICATION
+    book.status = status
+    records.tell_instrument(EventKind.STATUS_CHANGED, book, reason)
+
+
+def auction_of(book: NaiveBook) -> Indication:
+    """What an uncross would do now.
+
+    What trades at a price can only change at the orders' own prices. Between two of these, below them all and above
+    them all, every price is as good as its neighbour. So these prices, the ticks on both sides of each, the lowest and
+    the highest price that there are, and the last trade's, are the first and the last of every range of equally good
+    prices, and the one that is nearest.
+    """
+    orders, tick = book.resting, book.instrument.tick_size
+    lowest, highest = tick, LARGEST - LARGEST % tick
+    limits = [order.price for order in orders if order.price is not None]
+    prices = {lowest, highest, book.last_price or lowest}
+    prices |= {price for limit in limits for price in (limit - tick, limit, limit + tick)}
+    grades: dict[int, tuple[int, int]] = {}
+    for price in prices:
+        if lowest <= price <= highest:
+            # The larger the better: first what can trade, then the imbalance that is left, which is better small.
+            demand, supply = _demand_and_supply(orders, price)
+            grades[price] = min(demand, supply), -abs(demand - supply)
+    best = max(grades.values())
+    chosen = _choose(book, [price for price, grade in grades.items() if grade == best], lowest, highest)
+    if best[0] == 0 or chosen is None:
+        return NO_INDICATION
+    demand, supply = _demand_and_supply(orders, chosen)
+    side = None if demand == supply else Side.BUY if demand > supply else Side.SELL
+    return Indication(chosen, min(demand, supply, LARGEST), min(abs(demand - supply), LARGEST), side)
+
+
+def _choose(book: NaiveBook, prices: list[int], lowest: int, highest: int) -> int | None:
+    """One of the equally good prices of one range, whose first and last are among them.
+
+    `lowest` and `highest` are the first and the last price there are at all: no end of a range.
+    """
+    last_price, tick = book.last_price, book.instrument.tick_size
+    if last_price is not None:
+        return min(prices, key=lambda price: abs(price - last_price))
+    if lowest in prices and highest in prices:
+        if any(not order.buys and order.price == lowest for order in book.resting):
+            return lowest
+        return highest if any(order.buys and order.price == highest for order in book.resting) else None
+    if lowest in prices:
+        return max(prices)
+    if highest in prices:
+        return min(prices)
+    middle = (min(prices) + max(prices)) // 2
+    return middle - middle % tick
+
+
+def _demand_and_supply(orders: Sequence[NaiveOrder], price: int) -> tuple[int, int]:
+    """What would be bought and sold at this price, were there enough of the other side."""
+    accepting = [order for order in orders if order.accepts(price)]
+    demand = sum(order.leaves_quantity for order in accepting if order.buys)
+    return demand, sum(order.leaves_quantity for order in accepting if not order.buys)
+
+
+def uncross(records: NaiveRecords, book: NaiveBook) -> None:
+    """Whatever can trade at one price does; those that waited for this alone are canceled."""
+    auction = auction_of(book)
+    if auction.price is None and book.status is TradingStatus.AUCTION:
+        _tell_uncrossed(records, book, auction)
+    while auction.price is not None:
+        traded = _trade_at(records, book, auction.price)
+        _tell_uncrossed(records, book, auction._replace(quantity=min(traded, LARGEST)))
+        auction = auction_of(book)
+    for order in sorted(book.resting, key=lambda order: order.order_id):
+        if order.price is None:
+            records.cancel(order, Reason.NO_LIQUIDITY)
+        elif order.command.time_in_force is TimeInForce.IOC:
+            records.cancel(order, Reason.IOC)
+
+
+def _tell_uncrossed(records: NaiveRecords, book: NaiveBook, auction: Indication) -> None:
+    records.tell_of(book.instrument.symbol, AuctionEvent, EventKind.AUCTION_UNCROSSED, *auction)
+
+
+def _trade_at(records: NaiveRecords, book: NaiveBook, price: int) -> int:
+    """All that trades at this price, head with head. Returns how much."""
+    traded = 0
+    while True:
+        accepting = sorted((order for order in book.resting if order.accepts(price)), key=attrgetter("priority"))
+        buys, sells = [order for order in accepting if order.buys], [order for order in accepting if not order.buys]
+        if not buys or not sells:
+            return traded
+        quantity = min(buys[0].visible_quantity, sells[0].visible_quantity)
+        too_large = [order for order in (buys[0], sells[0]) if order.notional + price * quantity > LARGEST]
+        if too_large:
+            records.cancel(too_large[0], Reason.OUT_OF_RANGE)
+            continue
+        maker, taker = sorted((buys[0], sells[0]), key=lambda order: order.order_id)
+        records.trade(maker, taker, price, quantity, auction=True)
+        _after_trade(records, maker)
+        _after_trade(records, taker)
+        traded += quantity

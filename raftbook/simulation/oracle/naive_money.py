@@ -1,0 +1,253 @@
+"""The naive engine's money. What an account holds is added up from its orders each time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from raftbook.simulation.oracle.naive_records import (
+    LARGEST,
+    NaiveBook,
+    NaiveOrder,
+    NaiveRecords,
+    RefusedError,
+    content_of,
+    in_units,
+    refuse_unless,
+)
+from raftbook.vocabulary.commands import AddAsset, Deposit, SetCredit, SetFees, Transfer, Withdraw
+from raftbook.vocabulary.events import AccountEvent, AssetEvent, FeesEvent, TransferEvent
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord
+from raftbook.vocabulary.types import EventKind, Number, Reason, TransferType
+
+NS_PER_30_DAYS: Final = 30 * 24 * 60 * 60 * 10**9
+WHOLE_FEE: Final = 1_000_000
+"""A fee of a hundred percent."""
+
+_TYPES: Final = {Deposit: TransferType.DEPOSIT, Withdraw: TransferType.WITHDRAW, Transfer: TransferType.TRANSFER}
+_Answered = tuple[Deposit | Withdraw | Transfer, int, Reason | None]
+"""A command that was answered, when, and why it was refused, if it was."""
+
+
+class NaiveMoney:
+    """All amounts are in units of their asset, whose decimals `assets` has."""
+
+    def __init__(self, records: NaiveRecords) -> None:
+        self._records = records
+        self.assets: dict[str, int] = {}
+        self._balances: Counter[tuple[str, str]] = Counter()
+        self._credit_limits: Counter[tuple[str, str]] = Counter()
+        self._came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
+        self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (maker, taker), by symbol and account.
+        self._transfers: list[_Answered] = []  # The oldest first.
+
+    # What an account has.
+
+    def _held(self, account: str, asset: str) -> int:
+        return sum(amount for held_asset, amount in map(self._hold, self._records.live(account)) if held_asset == asset)
+
+    def _free(self, account: str, asset: str) -> int:
+        key = (account, asset)
+        return self._balances[key] + self._credit_limits[key] - self._held(account, asset)
+
+    def told_balances(self) -> list[BalanceRecord]:
+        """Of every account and asset where something is not zero."""
+        told: list[BalanceRecord] = []
+        for key in sorted({*self._balances, *self._credit_limits}):
+            balance, limit = self._balances[key], self._credit_limits[key]
+            if balance != 0 or limit != 0:
+                amounts = (balance, self._held(*key), limit, self._free(*key))
+                told.append(BalanceRecord(*key, *(Number(amount, self.assets[key[1]]) for amount in amounts)))
+        return told
+
+    # What orders hold, and what trades cost.
+
+    def _exact(self, units: int, decimals: int, asset: str | None) -> int:
+        """Never rounded, since the ticks and lots of an instrument go with its assets."""
+        return in_units(Number(units, decimals), self.assets[asset or ""], Reason.INVALID_INSTRUMENT)
+
+    def cost(self, book: NaiveBook, price: int, quantity: int) -> int:
+        """Price times quantity, in the quote asset."""
+        instrument = book.instrument
+        decimals = instrument.price_decimals + instrument.quantity_decimals
+        return self._exact(price * quantity, decimals, instrument.quote_asset)
+
+    def fees_of(self, book: NaiveBook, account: str) -> tuple[int, int] | None:
+        """(maker, taker) as they are for a new order of this account. None if the instrument has no assets."""
+        instrument = book.instrument
+        if instrument.maker_fee is None or instrument.taker_fee is None:
+            return None
+        return self._own_fees.get((instrument.symbol, account), (instrument.maker_fee, instrument.taker_fee))
+
+    def _hold(self, order: NaiveOrder) -> tuple[str | None, int]:
+        """The asset, and how much of it the order holds."""
+        book = self._records.book_of(order)
+        instrument = book.instrument
+        if order.fees is None:
+            return None, 0
+        if not order.buys:
+            return instrument.base_asset, self._exact(
+                order.leaves_quantity, instrument.quantity_decimals, instrument.base_asset
+            )
+        if order.price is None:
+            return instrument.quote_asset, 0  # It was looked at before it was accepted, and does not wait.
+        cost = self.cost(book, order.price, order.leaves_quantity)
+        return instrument.quote_asset, cost + cost * max(0, *order.fees) // WHOLE_FEE
+
+    def refuse_without_funds(self, order: NaiveOrder, needed: int | None, before: NaiveOrder | None) -> None:
+        """`needed` is for an order without a price. `before` is the order that this one replaces."""
+        asset, hold = self._hold(order)
+        if asset is not None:
+            free = self._free(order.command.account, asset) + (0 if before is None else self._hold(before)[1])
+            refuse_unless((hold if needed is None else needed) <= free, Reason.INSUFFICIENT_FUNDS)
+
+    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[Number | None, ...]:
+        """Both have traded. Returns the fees of maker and taker."""
+        book = self._records.book_of(taker)
+        instrument = book.instrument
+        base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
+        if base is None or quote is None or fee_account is None or maker.fees is None or taker.fees is None:
+            return None, None
+        cost, traded = self.cost(book, price, quantity), self._exact(quantity, instrument.quantity_decimals, base)
+        taker_fee = cost * taker.fees[1] // WHOLE_FEE
+        maker_fee = cost * abs(maker.fees[0]) // WHOLE_FEE
+        if maker.fees[0] < 0:
+            maker_fee = -min(maker_fee, taker_fee)
+        for order, fee in ((maker, maker_fee), (taker, taker_fee)):
+            direction = 1 if order.buys else -1
+            self._balances[order.command.account, base] += direction * traded
+            self._balances[order.command.account, quote] -= direction * cost + fee
+            self._balances[fee_account, quote] += fee
+        return Number(maker_fee, self.assets[quote]), Number(taker_fee, self.assets[quote])
+
+    # Commands.
+
+    def add_asset(self, command: AddAsset) -> None:
+        if command.asset in self.assets:
+            refuse_unless(self._records.feature_level >= 4, Reason.ASSET_EXISTS)
+            refuse_unless(command.decimals != self.assets[command.asset], Reason.ASSET_EXISTS)
+            refuse_unless(command.asset not in self._assets_in_use(), Reason.ASSET_EXISTS)
+        self.assets[command.asset] = command.decimals
+        self._records.tell(AssetEvent, EventKind.ASSET_ADDED, AssetRecord(command.asset, command.decimals))
+
+    def _assets_in_use(self) -> list[str | None]:
+        instruments = [book.instrument for book in self._records.books.values()]
+        return [
+            *(asset for instrument in instruments for asset in (instrument.base_asset, instrument.quote_asset)),
+            *(balance.asset for balance in self.told_balances()),
+            *(command.asset for command, _, reason in self._transfers if reason is None),
+        ]
+
+    def units(self, asset: str, number: Number) -> int:
+        refuse_unless(asset in self.assets, Reason.UNKNOWN_ASSET)
+        amount = in_units(number, self.assets[asset], Reason.QUANTITY_TOO_PRECISE)
+        refuse_unless(amount <= LARGEST, Reason.OUT_OF_RANGE)
+        return amount
+
+    def _refuse_too_much(self, asset: str, more: int) -> None:
+        """All balances and credit limits of an asset together fit 64 bits."""
+        credit = sum(limit for (_, other), limit in self._credit_limits.items() if other == asset)
+        refuse_unless(self._came_in[asset] + credit + more <= LARGEST, Reason.OUT_OF_RANGE)
+
+    def is_repeated(self, command: Deposit | Withdraw | Transfer) -> bool:
+        """Whether the command is the copy of one that was accepted. A copy of a refused one is refused again."""
+        for known, _, reason in self._known_transfers(command.account):
+            if known.reference == command.reference:
+                refuse_unless(content_of(known) == content_of(command), Reason.DUPLICATE_REFERENCE)
+                if reason is not None:
+                    raise RefusedError(reason, duplicate=True)
+                self._tell_transfer(command, duplicate=True)
+                return True
+        return False
+
+    def _known_transfers(self, account: str) -> list[_Answered]:
+        found = [known for known in self._transfers if known[0].account == account]
+        if self._records.feature_level >= 4:
+            return found
+        kept = self._records.closed_orders_kept
+        return [known for known in found[:-kept] if not self._is_old(known)] + found[-kept:]
+
+    def _is_old(self, known: _Answered) -> bool:
+        return self._records.time > known[1] + NS_PER_30_DAYS
+
+    def leave_level_3(self) -> None:
+        accounts = sorted({known[0].account for known in self._transfers})
+        self._transfers = [known for account in accounts for known in self._known_transfers(account)]
+        self._transfers.sort(key=lambda known: known[1])
+
+    def transfer(self, command: Deposit | Withdraw | Transfer) -> None:
+        most = 50 * self._records.closed_orders_kept
+        if self._records.feature_level >= 4 and len(self._transfers) >= most:
+            refuse_unless(self._is_old(self._transfers[0]), Reason.TOO_MANY_TRANSFERS)
+            del self._transfers[0]
+            if len(self._transfers) >= most and self._is_old(self._transfers[0]):
+                del self._transfers[0]
+        reason = None
+        try:
+            self._move(command)
+        except RefusedError as refused:
+            reason = refused.reason
+            raise
+        finally:
+            self._transfers.append((command, self._records.time, reason))
+        self._tell_transfer(command, duplicate=False)
+
+    def _move(self, command: Deposit | Withdraw | Transfer) -> None:
+        account, asset = command.account, command.asset
+        amount = self.units(asset, command.amount)
+        if isinstance(command, Deposit):
+            self._refuse_too_much(asset, amount)
+            self._came_in[asset] += amount
+            self._balances[account, asset] += amount
+            return
+        refuse_unless(amount <= self._free(account, asset), Reason.INSUFFICIENT_FUNDS)
+        self._balances[account, asset] -= amount
+        if isinstance(command, Transfer):
+            self._balances[command.to_account, asset] += amount
+        else:
+            self._came_in[asset] -= amount
+
+    def _tell_transfer(self, command: Deposit | Withdraw | Transfer, *, duplicate: bool) -> None:
+        """The amount is told in units of the asset, however it was written."""
+        amount = Number(self.units(command.asset, command.amount), self.assets[command.asset])
+        to_account = command.to_account if isinstance(command, Transfer) else None
+        terms = (
+            _TYPES[type(command)],
+            command.account,
+            command.asset,
+            amount,
+            command.reference,
+            to_account,
+            duplicate,
+        )
+        self._records.tell(TransferEvent, EventKind.TRANSFERRED, *terms)
+
+    def set_credit(self, command: SetCredit) -> None:
+        account, asset = command.account, command.asset
+        limit = self.units(asset, command.credit_limit)
+        raised = limit - self._credit_limits[account, asset]
+        self._refuse_too_much(asset, raised)
+        refuse_unless(self._free(account, asset) + raised >= 0, Reason.CREDIT_IN_USE)
+        self._credit_limits[account, asset] = limit
+        told = (self._records.account(account), asset, Number(limit, self.assets[asset]))
+        self._records.tell(AccountEvent, EventKind.ACCOUNT_CHANGED, *told)
+
+    def set_fees(self, book: NaiveBook, command: SetFees) -> None:
+        instrument, account = book.instrument, command.account
+        refuse_unless(instrument.base_asset is not None, Reason.INVALID_INSTRUMENT)
+        fees = judge_fees(command.maker_fee, command.taker_fee)
+        if account is None:
+            book.instrument = instrument._replace(maker_fee=fees[0], taker_fee=fees[1])
+        elif command.maker_fee is None and command.taker_fee is None:
+            self._own_fees.pop((instrument.symbol, account), None)
+        else:
+            self._own_fees[instrument.symbol, account] = fees
+        told = self.fees_of(book, account or "") or fees
+        self._records.tell_of(instrument.symbol, FeesEvent, EventKind.FEES_CHANGED, *told, account)
+
+
+def judge_fees(*fees: Number | None) -> tuple[int, int]:
+    """(maker, taker) in ten-thousandths of a percent."""
+    maker, taker = (in_units(fee or Number(0, 0), 4, Reason.INVALID_INSTRUMENT) for fee in fees)
+    refuse_unless(-WHOLE_FEE <= maker <= WHOLE_FEE and 0 <= taker <= WHOLE_FEE, Reason.INVALID_INSTRUMENT)
+    return maker, taker

@@ -1,0 +1,307 @@
+"""What the naive engine remembers, in lists that are searched from end to end, and what it tells."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from fractions import Fraction
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, Final
+
+from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.events import NO_INDICATION, Event, Indication, InstrumentEvent, OrderEvent, OrderState, Trade
+from raftbook.vocabulary.records import AccountRecord, Instrument
+from raftbook.vocabulary.types import (
+    EventKind,
+    Number,
+    OrderStatus,
+    OrderType,
+    Reason,
+    SelfTradePrevention,
+    Side,
+    TimeInForce,
+    TradingStatus,
+)
+
+if TYPE_CHECKING:
+    from raftbook.simulation.oracle.naive_money import NaiveMoney
+
+LARGEST: Final = 2**63 - 1
+
+STOPS: Final = (OrderType.STOP, OrderType.STOP_LIMIT)
+WITH_PRICE: Final = (OrderType.LIMIT, OrderType.STOP_LIMIT)
+LASTING: Final = (TimeInForce.GTC, TimeInForce.DAY, TimeInForce.GTD)
+
+
+class RefusedError(Exception):
+    """Why a command is refused; `duplicate` where it is the copy of one that was refused before."""
+
+    def __init__(self, reason: Reason, *, duplicate: bool = False) -> None:
+        super().__init__(reason)
+        self.reason = reason
+        self.duplicate = duplicate
+
+
+def refuse_unless(condition: bool, reason: Reason) -> None:
+    if not condition:
+        raise RefusedError(reason)
+
+
+def in_units(number: Number, decimals: int, too_precise: Reason) -> int:
+    """The number as an integer with these decimals, never rounded."""
+    units = Fraction(number.mantissa, 10**number.decimals) * 10**decimals
+    refuse_unless(units.denominator == 1, too_precise)
+    return int(units)
+
+
+def content_of(command: Any) -> tuple[object, ...]:
+    """What must be the same in two commands for the later to be a copy: all but `not_after`, numbers by their value."""
+    fields = command._replace(not_after=None)
+    return type(command), *(Fraction(f.mantissa, 10**f.decimals) if isinstance(f, Number) else f for f in fields)
+
+
+@dataclass(slots=True, eq=False)
+class NaiveOrder:
+    """An order that was accepted. `arrival` is its place in the queue of its price, the lowest first.
+
+    `tip` is what the book shows of an iceberg, and None for every other order and while it is in no book. `fees` are
+    (maker, taker) where orders are backed by money.
+    """
+
+    order_id: int
+    command: NewOrder
+    self_trade_prevention: SelfTradePrevention
+    status: OrderStatus
+    expire_time: int | None
+    fees: tuple[int, int] | None
+    price: int | None = None
+    stop_price: int | None = None
+    quantity: int = 0
+    display_quantity: int | None = None
+    arrival: int = 0
+    filled_quantity: int = 0
+    notional: int = 0
+    tip: int | None = None
+
+    @property
+    def is_live(self) -> bool:
+        return self.status in (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
+
+    @property
+    def leaves_quantity(self) -> int:
+        return self.quantity - self.filled_quantity if self.is_live else 0
+
+    @property
+    def visible_quantity(self) -> int:
+        """What the order offers at its place: one trade takes no more of it."""
+        return self.leaves_quantity if self.tip is None else self.tip
+
+    @property
+    def full_tip(self) -> int | None:
+        return None if self.display_quantity is None else min(self.display_quantity, self.leaves_quantity)
+
+    @property
+    def limit(self) -> int:
+        """The price of an order that has one, as every order has that rests while the instrument is trading."""
+        assert self.price is not None
+        return self.price
+
+    @property
+    def buys(self) -> bool:
+        return self.command.side is Side.BUY
+
+    @property
+    def priority(self) -> tuple[int, int]:
+        """The lower the earlier: orders without a price, then the higher bid and the lower ask, then the first come."""
+        if self.price is None:
+            return -LARGEST - 1, self.arrival
+        return (-self.price if self.buys else self.price), self.arrival
+
+    @property
+    def may_rest(self) -> bool:
+        """Whether its remainder rests, rather than being canceled."""
+        return self.command.order_type in WITH_PRICE and self.command.time_in_force in LASTING
+
+    def accepts(self, price: int) -> bool:
+        """Whether it would trade at this price; one without a price trades at any."""
+        return self.price is None or (self.price >= price if self.buys else self.price <= price)
+
+    def largest_notional(self) -> int:
+        """What the order comes to if all that is left of it trades at its own price, where it has one."""
+        return self.notional + (self.price or 0) * self.leaves_quantity
+
+    def take(self, quantity: int, price: int) -> None:
+        """It trades."""
+        self.filled_quantity += quantity
+        self.notional += quantity * price
+        if self.tip is not None:
+            self.tip -= quantity
+
+    def lower_to(self, quantity: int) -> None:
+        """Its quantity becomes lower, its place stays: an iceberg gives up its hidden part first."""
+        self.quantity = quantity
+        if self.tip is not None:
+            self.tip = min(self.tip, self.leaves_quantity)
+
+    def state(self) -> OrderState:
+        """What nothing changes is as in the command."""
+        names = OrderState.__struct_fields__
+        return OrderState(*(getattr(self if hasattr(self, name) else self.command, name) for name in names))
+
+
+@dataclass(slots=True, eq=False)
+class NaiveBook:
+    """`resting` holds the orders that wait for others, `untriggered` the stops, both in no particular order.
+
+    `sequence` is the symbol's last event's, `told` what was told last in the auction that is under way.
+    """
+
+    instrument: Instrument
+    status: TradingStatus = TradingStatus.TRADING
+    sequence: int = 0
+    last_price: int | None = None
+    told: Indication = NO_INDICATION
+    resting: list[NaiveOrder] = field(default_factory=list)
+    untriggered: list[NaiveOrder] = field(default_factory=list)
+
+    def makers_for(self, taker: NaiveOrder) -> list[NaiveOrder]:
+        """Those that the order may trade with while trading, in the order in which it must: best price, first come."""
+        makers = [maker for maker in self.resting if maker.buys != taker.buys and taker.accepts(maker.limit)]
+        return sorted(makers, key=attrgetter("priority"))
+
+    def level_quantity(self, order: NaiveOrder) -> int:
+        """What waits at the order's price on its side, hidden or not, the order itself included."""
+        level = [other for other in self.resting if other.buys == order.buys and other.price == order.price]
+        return sum(other.leaves_quantity for other in level if other.order_id != order.order_id) + order.leaves_quantity
+
+    def level3(self) -> tuple[list[OrderState], list[OrderState]]:
+        """(bids, asks), every order that has a price, in its priority."""
+        orders = sorted((order for order in self.resting if order.price is not None), key=attrgetter("priority"))
+        return [order.state() for order in orders if order.buys], [order.state() for order in orders if not order.buys]
+
+    def depth(self) -> tuple[list[tuple[int | None, int]], ...]:
+        """(bids, asks), each as (price, displayed quantity)."""
+        levels: tuple[Counter[int | None], ...] = (Counter(), Counter())
+        for side, states in zip(levels, self.level3(), strict=True):
+            for state in states:
+                side[state.price] += state.visible_quantity
+        return tuple(list(side.items()) for side in levels)
+
+
+class NaiveRecords:
+    """`orders` are all known, in order-id order, and `closed` those that are closed, in the order of their closing.
+
+    `events` are those of the execution under way.
+    """
+
+    def __init__(self, closed_orders_kept: int, feature_level: int) -> None:
+        self.closed_orders_kept = closed_orders_kept
+        self.feature_level = feature_level
+        self.log_index = 0
+        self.time = 0
+        self.books: dict[str, NaiveBook] = {}
+        self.orders: list[NaiveOrder] = []
+        self.closed: list[NaiveOrder] = []
+        self.order_count = 0
+        self.trade_count = 0
+        self.arrival_count = 0
+        self.events: list[Event] = []
+        self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
+        self.money: NaiveMoney
+
+    def account(self, name: str) -> AccountRecord:
+        return self.accounts.get(name, AccountRecord(name))
+
+    # Orders.
+
+    def known(self, account: str, order_id: int | None, client_order_id: str | None) -> NaiveOrder | None:
+        """The account's order of this id, or of this client order id; one of the two is given."""
+        for order in self.orders:
+            is_named = order.order_id == order_id or order.command.client_order_id == client_order_id
+            if order.command.account == account and is_named:
+                return order
+        return None
+
+    def live(self, account: str | None = None) -> list[NaiveOrder]:
+        """Of this account, or of all."""
+        return [order for order in self.orders if order.is_live and account in (None, order.command.account)]
+
+    def book_of(self, order: NaiveOrder) -> NaiveBook:
+        return self.books[order.command.symbol]
+
+    def note_arrival(self, order: NaiveOrder) -> None:
+        """It is the last in the queue of its price from now on."""
+        self.arrival_count += 1
+        order.arrival = self.arrival_count
+
+    def close(self, order: NaiveOrder, status: OrderStatus) -> None:
+        """The order leaves its book. If there are too many closed ones, the first of them are forgotten."""
+        order.status = status
+        order.tip = None
+        book = self.book_of(order)
+        for place in (book.resting, book.untriggered):
+            if order in place:
+                place.remove(order)
+        self.closed.append(order)
+        if self.feature_level > 1:
+            counted, most = list(self.closed), 50 * self.closed_orders_kept
+        else:
+            counted = [other for other in self.closed if other.command.account == order.command.account]
+            most = self.closed_orders_kept
+        for forgotten in counted[: min(2, max(0, len(counted) - most))]:
+            self.closed.remove(forgotten)
+            self.orders.remove(forgotten)
+
+    def cancel(
+        self,
+        order: NaiveOrder,
+        reason: Reason,
+        prevented_by: NaiveOrder | None = None,
+        status: OrderStatus = OrderStatus.CANCELED,
+    ) -> None:
+        self.close(order, status)
+        self.tell_order(EventKind.ORDER_CANCELED, order, reason, prevented_by)
+
+    def trade(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int, *, auction: bool = False) -> None:
+        """Both trade, and the last trade's price is this one."""
+        self.book_of(taker).last_price = price
+        maker.take(quantity, price)
+        taker.take(quantity, price)
+        fees = self.money.settle(maker, taker, price, quantity)
+        self.trade_count += 1
+        parties = [(order.order_id, order.command.client_order_id, order.command.account) for order in (maker, taker)]
+        terms = (self.trade_count, price, quantity, *parties[0], *parties[1], taker.command.side, auction, *fees)
+        self.tell_of(taker.command.symbol, Trade, EventKind.TRADE, *terms)
+
+    # Events.
+
+    def tell(self, event: Callable[..., Event], kind: EventKind, *fields: object, **more: object) -> None:
+        """An event that belongs to no instrument."""
+        self.events.append(event(kind, self.log_index, self.time, *fields, **more))
+
+    def tell_of(
+        self, symbol: str | None, event: Callable[..., Event], kind: EventKind, *fields: Any, **more: Any
+    ) -> None:
+        """An event of an instrument. A `duplicate` tells again what was told, and has no place among the others."""
+        sequence = None
+        if symbol is not None and not more.get("duplicate"):
+            self.books[symbol].sequence += 1
+            sequence = self.books[symbol].sequence
+        self.events.append(event(kind, symbol, sequence, self.log_index, self.time, *fields, **more))
+
+    def tell_order(
+        self,
+        kind: EventKind,
+        order: NaiveOrder,
+        reason: Reason | None = None,
+        prevented_by: NaiveOrder | None = None,
+        *,
+        duplicate: bool = False,
+    ) -> None:
+        other_id = None if prevented_by is None else prevented_by.order_id
+        more = {"reason": reason, "duplicate": duplicate, "prevented_by_order_id": other_id}
+        self.tell_of(order.command.symbol, OrderEvent, kind, order.state(), **more)
+
+    def tell_instrument(self, kind: EventKind, book: NaiveBook, reason: Reason | None = None) -> None:
+        self.tell_of(book.instrument.symbol, InstrumentEvent, kind, book.instrument, book.status, reason)
