@@ -44,8 +44,7 @@ def _file(name: str, variable: str, explanation: str) -> Any:
             raise typer.BadParameter(f"there is no file {path}; `raftbook certs` creates certificates")
         return path
 
-    settings = {"envvar": variable, "parser": parse, "rich_help_panel": PANEL}
-    return typer.Option(name, metavar="FILE", help=explanation, **settings)
+    return typer.Option(name, metavar="FILE", help=explanation, envvar=variable, parser=parse, rich_help_panel=PANEL)
 
 
 VARIABLE: Final = "RAFTBOOK_API_KEY"

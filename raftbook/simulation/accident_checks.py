@@ -22,21 +22,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.errors import LogConflictError, RaftbookError, StateDivergedError
 from raftbook.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.replication.membership import is_majority
 from raftbook.replication.network.messages import Message, VoteReply
+from raftbook.simulation.world.disk import SimulatedDisk
 from raftbook.simulation.world.invariants import Invariants
+from raftbook.simulation.world.machine import Machine
 from raftbook.simulation.world.network import IDLE_TIMEOUT_S
 from raftbook.simulation.world.replay import require
+from raftbook.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary.execution import EntryResult
-
-if TYPE_CHECKING:
-    from raftbook.simulation.world.cluster import SimulatedCluster
-    from raftbook.simulation.world.disk import SimulatedDisk
-    from raftbook.simulation.world.node import SimulatedNode
 
 WRITTEN_DOWN_S: Final = 1.0
 """A node has written down what it knew to be committed so long ago."""
@@ -62,7 +60,7 @@ class _Acknowledged(NamedTuple):
 
 
 class AccidentChecks(Invariants):
-    def __init__(self, cluster: SimulatedCluster) -> None:
+    def __init__(self, cluster: Surroundings[Machine]) -> None:
         super().__init__(cluster)
         self.has_copies = False
         """Some node has run from a copy of its folder, or on two machines."""
@@ -72,7 +70,7 @@ class AccidentChecks(Invariants):
         self._is_loud = False
         self._is_mixed = False
         """A node has continued its snapshot with the entries of another log."""
-        self._machines: dict[tuple[str, str], SimulatedNode] = {}
+        self._machines: dict[tuple[str, str], Machine] = {}
         """By the ids of cluster and node, the first that had them."""
         self._executed: dict[str, _Known] = {}
         """By machine, for its present process."""
@@ -80,7 +78,7 @@ class AccidentChecks(Invariants):
         self._digests_before: dict[bytes, bytes] = {}
         """By entry."""
         self._entered_in: dict[tuple[str, int], str | None] = {}
-        self._within_reach: dict[str, dict[SimulatedNode, int]] = {}
+        self._within_reach: dict[str, dict[Machine, int]] = {}
         """By machine that may found a cluster: the members that it could reach since its start, with their `life`."""
         self._unreachable_until: dict[str, float] = {}
 
@@ -91,10 +89,10 @@ class AccidentChecks(Invariants):
 
     # What the operator does.
 
-    def disk_replaced(self, node: SimulatedNode) -> None:
+    def disk_replaced(self, node: Machine) -> None:
         self._known.pop(node.disk, None)
 
-    def power_lost(self, node: SimulatedNode) -> None:
+    def power_lost(self, node: Machine) -> None:
         """Its peers need seconds to notice, and do not dial it before."""
         self.network_changed()
         self._unreachable_until[node.machine] = self._cluster.scheduler.now + IDLE_TIMEOUT_S
@@ -104,7 +102,7 @@ class AccidentChecks(Invariants):
 
     # What the nodes do.
 
-    def node_started(self, node: SimulatedNode) -> None:
+    def node_started(self, node: Machine) -> None:
         self._executed[node.machine] = _Known()
         self._within_reach[node.machine] = {
             other: other.life
@@ -114,14 +112,14 @@ class AccidentChecks(Invariants):
             if other.journal.last_index and self._cluster.network.may_hear(node.machine, other.machine)
         }
 
-    def node_halted(self, node: SimulatedNode, error: RaftbookError) -> None:
+    def node_halted(self, node: Machine, error: RaftbookError) -> None:
         self.halts[error.code] += 1
         self._is_loud = self._is_loud or isinstance(error, LogConflictError | StateDivergedError)
         if isinstance(error, LogConflictError) and not self.has_copies and not self._cluster.settings.earlier_releases:
             is_protected = node.member.identity.cluster_id is not None and len(node.raft.voters) > 1
             require(not is_protected, f"{node.machine} has an id, but another cluster has stopped it: {error}")
 
-    def node_moved(self, node: SimulatedNode) -> None:
+    def node_moved(self, node: Machine) -> None:
         self.checks_made += 1
         self._is_loud = self._is_loud or bool(node.member.differences)
         cluster_id = node.member.identity.cluster_id
@@ -136,7 +134,7 @@ class AccidentChecks(Invariants):
                 is_there = other.is_running and other.life == life and len(machines) == 2  # No twin is in the way.
                 require(not is_there, f"{node.machine} founds a cluster, though it could reach {other.machine}")
 
-    def message_sent(self, node: SimulatedNode, peer: str, message: Message) -> None:
+    def message_sent(self, node: Machine, peer: str, message: Message) -> None:
         network = self._cluster.network
         if isinstance(message, VoteReply) and message.granted and peer in network.reaching(node.machine):
             heard = self._cluster.nodes[network.machine_of(peer, node.machine)].member.heard.get(node.node_id)
@@ -151,7 +149,7 @@ class AccidentChecks(Invariants):
         for sequence in range(first_sequence, first_sequence + len(raw_commands)):
             self._entered_in[origin, sequence] = node.member.identity.cluster_id
 
-    def entry_comes(self, node: SimulatedNode, index: int, entry: bytes | None) -> None:
+    def entry_comes(self, node: Machine, index: int, entry: bytes | None) -> None:
         if entry is None:
             return
         digest = node.state.chain_digest
@@ -167,7 +165,7 @@ class AccidentChecks(Invariants):
             is_stored = is_majority(node.raft.voters, holders)
             require(is_stored, f"{node.machine} executes entry {index}, which only {holders} have stored")
 
-    def entry_applied(self, node: SimulatedNode, index: int, result: EntryResult) -> None:
+    def entry_applied(self, node: Machine, index: int, result: EntryResult) -> None:
         binding = node.member.identity.notice.binding
         cluster_ids = (None,) if binding is None else (None, binding.cluster_id, *binding.earlier_ids)
         for execution in result:
@@ -179,10 +177,10 @@ class AccidentChecks(Invariants):
                 self.acknowledged.append(_Acknowledged(*dot, node.member.identity.cluster_id))
         self._reached(node)
 
-    def state_restored(self, node: SimulatedNode, index: int) -> None:  # noqa: ARG002
+    def state_restored(self, node: Machine, index: int) -> None:  # noqa: ARG002
         self._reached(node)
 
-    def _reached(self, node: SimulatedNode) -> None:
+    def _reached(self, node: Machine) -> None:
         state = node.state
         now = _Known(state.index, state.chain_digest, dict(state.watermarks))
         for known in self._knowledge_of(node):
@@ -197,14 +195,14 @@ class AccidentChecks(Invariants):
         if known.log_index > self._known.get(disk, _Known()).log_index:
             self._known[disk] = known
 
-    def _knowledge_of(self, node: SimulatedNode) -> tuple[_Known, _Known]:
+    def _knowledge_of(self, node: Machine) -> tuple[_Known, _Known]:
         return self._executed[node.machine], self._known.get(node.disk, _Known())
 
     # These are about one log, and one machine for each node.
 
-    def files_opened(self, node: SimulatedNode, before: Journal, now: Journal, all_was_durable: bool) -> None: ...
-    def node_ticked(self, node: SimulatedNode) -> None: ...
-    def message_received(self, node: SimulatedNode, peer: str) -> None: ...
+    def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None: ...
+    def node_ticked(self, node: Machine) -> None: ...
+    def message_received(self, node: Machine, peer: str) -> None: ...
 
     # What must hold when all is over.
 
@@ -219,7 +217,7 @@ class AccidentChecks(Invariants):
                 if given_in == cluster_id and leader.raft.ready_to_propose:
                     self._check_has(leader, origin, sequence)
 
-    def _check_has(self, leader: SimulatedNode, origin: str, sequence: int) -> None:
+    def _check_has(self, leader: Machine, origin: str, sequence: int) -> None:
         if leader.state.watermarks.get(origin, 0) >= sequence:
             return
         # Two machines with one node id never talk to each other.

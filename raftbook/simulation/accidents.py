@@ -19,8 +19,10 @@ from raftbook.simulation.accident_checks import AccidentChecks
 from raftbook.simulation.clients import hand_in
 from raftbook.simulation.faults import add_node
 from raftbook.simulation.life import DEFAULT_STEPS, NEVER, Outcome
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
-from raftbook.simulation.world.node import CLUSTER_NAME, SimulatedNode
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.machine import CLUSTER_NAME
+from raftbook.simulation.world.node import SimulatedNode
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import Command, RaiseLevel, RemoveNode, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL

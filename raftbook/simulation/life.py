@@ -18,9 +18,10 @@ from raftbook.replication.sequencer import SequencerLimits
 from raftbook.simulation.clients import SimulatedClient, hand_in
 from raftbook.simulation.faults import Nemesis, add_node
 from raftbook.simulation.workload import OrderFlow
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.node import SimulatedNode
 from raftbook.simulation.world.replay import require
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import CancelAll
 

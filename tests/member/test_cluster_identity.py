@@ -20,8 +20,9 @@ from raftbook.replication.network.messages import (
 )
 from raftbook.simulation.accident_checks import AccidentChecks
 from raftbook.simulation.faults import add_node
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
-from raftbook.simulation.world.node import CLUSTER_NAME
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.machine import CLUSTER_NAME
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import RaiseLevel, Tick

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 
 SNAPSHOT_ENTRIES = 50
 

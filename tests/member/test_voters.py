@@ -11,7 +11,8 @@ from raftbook.replication.membership import decode_voters
 from raftbook.replication.network.messages import NodeReport
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation.world import invariants
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode, Tick
 from tests.simulation.test_full_disks import empty, fill

@@ -11,7 +11,8 @@ from raftbook.replication.network.messages import TermNotice, TimeoutNow, VoteRe
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.raft_core import CANDIDATE, FOLLOWER
 from raftbook.replication.replicator import Progress
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce

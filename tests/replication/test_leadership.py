@@ -8,7 +8,8 @@ import pytest
 
 from raftbook.replication.network.messages import VoteRequest
 from raftbook.replication.ordered_log import RaftSettings
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 from tests.replication.test_raft_node import Recorder
 
 if TYPE_CHECKING:

@@ -21,8 +21,9 @@ from raftbook.replication.membership import (
 )
 from raftbook.replication.network.messages import AppendEntries, CommitNotice, VoteRequest
 from raftbook.replication.raft_node import RaftNode
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.invariants import InvariantError, Invariants
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary.cbor import encode_item
 from tests.replication.test_raft_node import Recorder
 from tests.tiers import seeds

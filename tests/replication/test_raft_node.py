@@ -18,8 +18,9 @@ from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.outbox import Outbox
 from raftbook.replication.raft_core import CANDIDATE
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.disk import SimulatedDisk
+from raftbook.simulation.world.settings import ClusterSettings
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -13,7 +13,8 @@ from raftbook.replication.elections import Ballot, Standing
 from raftbook.replication.network.messages import AppendEntries, SnapshotChunk, SnapshotReply
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.snapshot_transfer import Installation
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 from tests.replication.test_raft_node import Recorder
 
 if TYPE_CHECKING:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from tests.engine.exchanges import ACME
 

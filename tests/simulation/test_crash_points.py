@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 
 RAW_COMMAND = b"no command, and so refused by every node alike"
 

@@ -6,7 +6,8 @@ import pytest
 
 from raftbook.errors import StorageFullError
 from raftbook.replication.network.messages import SnapshotChunk
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import limit
 from tests.replication.test_raft_node import Recorder

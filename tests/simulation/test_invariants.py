@@ -8,8 +8,9 @@ from raftbook.engine import Side, TimeInForce
 from raftbook.engine.state.order import PriceLevel
 from raftbook.engine.trading import matching
 from raftbook.replication.journal import Journal
-from raftbook.simulation.world.cluster import ClusterSettings, SimulatedCluster
+from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.invariants import InvariantError
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import AddAsset, CancelOrder, Deposit, RaiseLevel, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number

@@ -10,58 +10,17 @@ The seed alone decides what happens, whatever Python's hash seed is. So a seed i
 
 from __future__ import annotations
 
-import hashlib
-import random
-from collections import Counter
 from collections.abc import Callable
-from typing import NamedTuple, Self
+from typing import Self
 
-from raftbook.intake import IntakeLimits
-from raftbook.replication.network.messages import Message, Release, encode
-from raftbook.replication.ordered_log import RaftSettings
-from raftbook.replication.sequencer import SequencerLimits
-from raftbook.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES
 from raftbook.replication.syncobj import use_clock
 from raftbook.simulation.world.invariants import Invariants
-from raftbook.simulation.world.network import SimulatedNetwork
 from raftbook.simulation.world.node import SimulatedNode
-from raftbook.simulation.world.scheduler import Scheduler
-from raftbook.vocabulary.records import NodeRecord
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.simulation.world.settings import ClusterSettings
+from raftbook.simulation.world.surroundings import Surroundings
 
 
-class ClusterSettings(NamedTuple):
-    member_count: int = 3
-    raft: RaftSettings = RaftSettings()
-    delay_s: tuple[float, float] = (0.0005, 0.003)
-    """Of a message, from one node to another."""
-    sync_s: tuple[float, float] = (0.001, 0.006)
-    """Of writing and syncing a batch."""
-    longest_installation_s: float = 0.0
-    """The longest time that it takes to prepare a snapshot from a peer."""
-    snapshot_entries: int = 10**9
-    retain_entries: int = 5
-    snapshot_log_bytes: int = 1 << 50
-    retain_log_bytes: int = 1 << 50
-    timers_late_s: float = 0.01
-    """Timers come late by up to so much."""
-    sequencer: SequencerLimits = SequencerLimits()
-    intake: IntakeLimits = IntakeLimits()
-    founding_commands: tuple[bytes, ...] = ()
-    founders: tuple[bytes, ...] = ()
-    segment_size_bytes: int = SEGMENT_SIZE_BYTES
-    storage_margin_bytes: int = 4_000
-    release: Release = Release("simulated", NEWEST_LEVEL)
-    cluster_id: str | None = None
-    earlier_releases: int = 0
-    """So many nodes begin with a release that does not know the newest feature level."""
-    earlier_level: int = 1
-    """The newest that this release knows."""
-    clock_drift: float = 0.0
-    """Monotonic clocks run too fast or too slow by up to this share."""
-
-
-class SimulatedCluster:
+class SimulatedCluster(Surroundings[SimulatedNode]):
     """Members n1, n2, …; all are started on entering the context, unless `start` is False."""
 
     def __init__(
@@ -72,29 +31,11 @@ class SimulatedCluster:
         start: bool = True,
         checks: type[Invariants] = Invariants,
     ) -> None:
-        self.seed = seed
-        self.settings = settings or ClusterSettings()
-        self.scheduler = Scheduler()
-        self.started_at = self.scheduler.now
-        self.member_ids = tuple(f"n{number}" for number in range(1, self.settings.member_count + 1))
-        """The founders."""
+        super().__init__(seed, settings or ClusterSettings())
         self.checks = checks(self)
-        self.random = random.Random(f"{seed}/cluster")  # noqa: S311 (repeatable numbers are wanted, not secret ones)
-        network_random = random.Random(f"{seed}/network")  # noqa: S311
-        self.network = SimulatedNetwork(self.scheduler, network_random, self.settings.delay_s)
-        self.crash_points: Counter[str] = Counter()
-        """By kind, how often a process was killed just before such a thing."""
-        self.protocol_errors = 0
-        self.refused_handshakes = 0
-        self.entered: SimulatedNode | None = None
-        """Whose process runs now."""
-        self.nodes = {node_id: SimulatedNode(self, node_id) for node_id in self.member_ids}
         self._start = start
-        self._trace = hashlib.blake2b(digest_size=16)
-        self.story: list[str] | None = None
-        """What happened, in words, where a test sets this to a list."""
-        for node in self.nodes.values():
-            self.network.add(node)
+        for node_id in self.member_ids:
+            self.add_machine(node_id)
 
     def add_node(self) -> SimulatedNode:
         """One more node, with an empty disk, which joins the others as an observer."""
@@ -104,7 +45,9 @@ class SimulatedCluster:
 
     def add_machine(self, node_id: str) -> SimulatedNode:
         """With an empty disk, and not started. Another machine may have a node of this id already."""
-        node = SimulatedNode(self, f"{node_id}@{len(self.nodes) + 1}" if node_id in self.nodes else node_id)
+        node = SimulatedNode(
+            f"{node_id}@{len(self.nodes) + 1}" if node_id in self.nodes else node_id, self, self.checks
+        )
         self.nodes[node.machine] = node
         self.network.add(node)
         return node
@@ -153,31 +96,6 @@ class SimulatedCluster:
         self.wait(lambda: self.is_healthy, timeout_s=20.0)
         return self.wait_for_leader()
 
-    # How everyone stands.
-
-    @property
-    def running(self) -> list[SimulatedNode]:
-        return [node for node in self.nodes.values() if node.is_running]
-
-    @property
-    def leaders(self) -> list[SimulatedNode]:
-        return [node for node in self.nodes.values() if node.leads]
-
-    @property
-    def members(self) -> list[SimulatedNode]:
-        """The nodes that belong to the cluster, by the newest state that any of them has."""
-        table = self.table
-        belonging = {record.node_id for record in table.values() if record.removed_at is None}
-        return [node for node in self.nodes.values() if not table or node.node_id in belonging]
-
-    @property
-    def table(self) -> dict[str, NodeRecord]:
-        """The nodes that the log names, by that state."""
-        return max((node.state for node in self.nodes.values()), key=lambda state: state.index).exchange.nodes
-
-    def others(self, *nodes: SimulatedNode) -> list[SimulatedNode]:
-        return [node for node in self.nodes.values() if node not in nodes]
-
     @property
     def is_healthy(self) -> bool:
         """Every member runs, connected to all, with the same log applied to its end, and no voter is a learner.
@@ -213,20 +131,3 @@ class SimulatedCluster:
             else:
                 lines.append(f"{node.machine} is down")
         return "\n".join(lines)
-
-    # What happened.
-
-    def note(self, line: str) -> None:
-        self._trace.update(f"{self.scheduler.now:.9f} {line}\n".encode())
-        if self.story is not None:
-            self.story.append(f"{self.scheduler.now:.4f} {line}")
-
-    def note_message(self, receiver: str, sender: str, message: Message) -> None:
-        self._trace.update(f"{self.scheduler.now:.9f} {sender} {receiver} ".encode() + encode(message))
-        if self.story is not None:
-            self.story.append(f"{self.scheduler.now:.4f} {sender} to {receiver}: {message!r:.200}")
-
-    @property
-    def trace_digest(self) -> str:
-        """Of every message and event so far, with its time."""
-        return self._trace.hexdigest()

@@ -28,7 +28,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.engine.invariants import check_money
 from raftbook.errors import LogConflictError, RaftbookError
@@ -37,17 +37,14 @@ from raftbook.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.replication.membership import decode_voters, is_majority
 from raftbook.replication.network.binding import decode_cluster_id
 from raftbook.replication.network.messages import AppendEntries, CommitNotice, Message
-from raftbook.simulation.world.node import MAX_CLOCK_ERROR_NS
+from raftbook.simulation.world.machine import MAX_CLOCK_ERROR_NS, Machine
 from raftbook.simulation.world.pasts import Pasts
 from raftbook.simulation.world.replay import Decided, InvariantError, replay, require
+from raftbook.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import encode_command, split_entry
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import NEWEST_LEVEL, NO_ORIGIN
-
-if TYPE_CHECKING:
-    from raftbook.simulation.world.cluster import SimulatedCluster
-    from raftbook.simulation.world.node import SimulatedNode
 
 STEP_DOWN_SLACK_S: Final = 0.6
 """How much later than its fallback timeout a leader without a majority may be seen to lead: it ticks now and then."""
@@ -69,7 +66,7 @@ class _Seen:
 
 
 class Invariants:
-    def __init__(self, cluster: SimulatedCluster) -> None:
+    def __init__(self, cluster: Surroundings[Machine]) -> None:
         self._cluster = cluster
         self._seen: dict[str, _Seen] = {}
         """By node."""
@@ -111,21 +108,21 @@ class Invariants:
 
     # What happens.
 
-    def node_started(self, node: SimulatedNode) -> None:
+    def node_started(self, node: Machine) -> None:
         journal = node.journal
         ballot = (journal.term, journal.voted_for)
         self._seen[node.node_id] = _Seen(self._all_now(node), ballot, journal.newest_list)
         self.state_restored(node, node.state.index)
 
-    def node_halted(self, node: SimulatedNode, error: RaftbookError) -> None:
+    def node_halted(self, node: Machine, error: RaftbookError) -> None:
         self.halts[error.code] += 1
         is_wrong = isinstance(error, LogConflictError) and self.needs_durability and not self.tainted
         require(not is_wrong, f"{node.node_id} halts, though nobody has made a mistake: {error}")
 
-    def disk_replaced(self, node: SimulatedNode) -> None:
+    def disk_replaced(self, node: Machine) -> None:
         self.pasts.wiped(node.node_id)
 
-    def files_opened(self, node: SimulatedNode, before: Journal, now: Journal, all_was_durable: bool) -> None:
+    def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None:
         """A process has read what the one before it left. `all_was_durable`: nothing waited for the disk then."""
         name, index = node.node_id, before.durable_index
         require(now.last_index >= index, f"{name} forgot what was on its disk: entries {now.last_index + 1} to {index}")
@@ -139,7 +136,7 @@ class Invariants:
         kept = now.term > term or (now.term == term and vote in (None, now.voted_for))
         require(kept, f"{name} forgot term {term} and its vote for {vote}: it finds {now.term} and {now.voted_for}")
 
-    def node_moved(self, node: SimulatedNode) -> None:
+    def node_moved(self, node: Machine) -> None:
         raft, name, journal, seen = node.raft, node.node_id, node.journal, self._seen[node.node_id]
         self.checks_made += 1
         now, before = (raft.term, raft.commit_index), seen.progress
@@ -164,7 +161,7 @@ class Invariants:
             if self._is_alone(node) and not any(self._cluster.nodes[peer].leads for peer in reached):
                 raise InvariantError(f"{name} reaches no majority, and yet begins term {raft.term}")
 
-    def _voters_changed(self, node: SimulatedNode, before: ListedVoters, now: ListedVoters) -> None:
+    def _voters_changed(self, node: Machine, before: ListedVoters, now: ListedVoters) -> None:
         voters, wrong = now.voters or self._cluster.member_ids, self.wrong_clocks or ()
         self._clocks_are_outvoted |= 2 * len({*voters} & {*wrong}) >= len(voters)
         term, committed_index = node.raft.term, node.raft.commit_index
@@ -176,7 +173,7 @@ class Invariants:
             has_committed = node.journal.term_at(committed_index) == term
             require(has_committed, f"{what}, before it has committed an entry of term {term}")
 
-    def message_sent(self, node: SimulatedNode, peer: str, message: Message) -> None:
+    def message_sent(self, node: Machine, peer: str, message: Message) -> None:
         """It may tell others what is committed."""
         if isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
             self._committed(node, message.commit_index)
@@ -184,7 +181,7 @@ class Invariants:
                 last = message.previous_index + len(message.entries)
                 require(last <= message.commit_index, f"{node.node_id} sends {peer}, which has no vote, entry {last}")
 
-    def _committed(self, node: SimulatedNode, commit_index: int) -> None:
+    def _committed(self, node: Machine, commit_index: int) -> None:
         """A leader says, or acts on it, that its log is committed up to there."""
         for index in range(self._committed_index + 1, commit_index + 1):
             term, voters = node.journal.term_at(index), node.raft.voters
@@ -195,14 +192,14 @@ class Invariants:
                 require(is_durable, f"entry {index} is committed, but only on the disks of {holders}, not of {voters}")
             self._committed_index = index
 
-    def node_ticked(self, node: SimulatedNode) -> None:
+    def node_ticked(self, node: Machine) -> None:
         """Time has passed."""
         for peer in self._cluster.network.reaching(node.node_id):
             self.message_received(node, peer)
         if node.raft.leads and self._is_alone(node):
             raise InvariantError(f"{node.node_id} has heard from no majority for long and still leads")
 
-    def _is_alone(self, node: SimulatedNode) -> bool:
+    def _is_alone(self, node: Machine) -> bool:
         """For longer than a leader may go without a majority, it has not heard from one."""
         now = self._cluster.scheduler.now
         heard, voters = self._seen[node.node_id].heard, node.raft.voters
@@ -211,14 +208,14 @@ class Invariants:
         fallback_s = self._cluster.settings.raft.fallback_timeout_s / node.clock_rate
         return now - times[(len(voters) - 1) // 2] > fallback_s + STEP_DOWN_SLACK_S
 
-    def message_received(self, node: SimulatedNode, peer: str) -> None:
+    def message_received(self, node: Machine, peer: str) -> None:
         self._seen[node.node_id].heard[peer] = self._cluster.scheduler.now
 
-    def node_resumed(self, node: SimulatedNode) -> None:
+    def node_resumed(self, node: Machine) -> None:
         """It could do nothing while it was stopped."""
         self._seen[node.node_id].heard = self._all_now(node)
 
-    def _all_now(self, node: SimulatedNode) -> dict[str, float]:
+    def _all_now(self, node: Machine) -> dict[str, float]:
         peers = (peer for peer in self._cluster.nodes if peer != node.node_id)
         return dict.fromkeys(peers, self._cluster.scheduler.now)
 
@@ -228,7 +225,7 @@ class Invariants:
             require((origin, sequence) not in self._taken, f"{origin} gave the number {sequence} twice")
             self._taken[origin, sequence] = raw
 
-    def entry_comes(self, node: SimulatedNode, index: int, entry: bytes | None) -> None:
+    def entry_comes(self, node: Machine, index: int, entry: bytes | None) -> None:
         """Before an entry is applied."""
         name, seen = node.node_id, self._seen[node.node_id]
         require(index == seen.applied_index + 1, f"{name} applied {index} after {seen.applied_index}")
@@ -256,31 +253,31 @@ class Invariants:
                     is_known = self._taken.get((run.origin, sequence)) == raw
                 require(is_known, f"{run.origin}/{sequence} at {index} is not what anybody submitted")
 
-    def entry_applied(self, node: SimulatedNode, index: int, result: EntryResult) -> None:
+    def entry_applied(self, node: Machine, index: int, result: EntryResult) -> None:
         """After it was applied."""
         if node.node_id in self.tainted:
             return
         self._check_digest(node, index)
         self._check_log_time(node)
         check_money(node.state.exchange)
-        self.pasts.entry_applied(node, result)
+        self.pasts.entry_applied(node.node_id, result)
         for execution in result:
             if execution.origin != NO_ORIGIN:
                 dot = (execution.origin, execution.sequence)
                 first = self.executed.setdefault(dot, index)
                 require(first == index, f"{dot} was executed at {first} and at {index}")
 
-    def state_restored(self, node: SimulatedNode, index: int) -> None:
+    def state_restored(self, node: Machine, index: int) -> None:
         self._seen[node.node_id].applied_index = index
         self.tainted.discard(node.node_id)
         self.pasts.state_reached(node.node_id, index)
         self._check_digest(node, index)
 
-    def _check_digest(self, node: SimulatedNode, index: int) -> None:
+    def _check_digest(self, node: Machine, index: int) -> None:
         digest = node.state.chain_digest
         require(self.digests.setdefault(index, digest) == digest, f"{node.node_id} has another digest at {index}")
 
-    def _check_log_time(self, node: SimulatedNode) -> None:
+    def _check_log_time(self, node: Machine) -> None:
         wrong = self.wrong_clocks
         if wrong is None or 2 * len(wrong) >= len(self._cluster.member_ids) or self._clocks_are_outvoted:
             return

@@ -17,14 +17,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.replication.network.binding import why_apart
 from raftbook.replication.network.messages import CLUSTER_ID_VERSION, Hello, Message
+from raftbook.simulation.world.machine import Machine
 from raftbook.simulation.world.scheduler import Scheduler
-
-if TYPE_CHECKING:
-    from raftbook.simulation.world.node import SimulatedNode
 
 IDLE_TIMEOUT_S: Final = 2.0
 REDIAL_S: Final = (0.05, 0.5)
@@ -54,13 +52,13 @@ class SimulatedNetwork:
         """(sender, receiver, message) -> whether to let it pass; for tests that lose single messages."""
         self._scheduler = scheduler
         self._random = random_source
-        self._nodes: dict[str, SimulatedNode] = {}
+        self._nodes: dict[str, Machine] = {}
         self._connections: dict[tuple[str, str], _Connection] = {}
         self._links: dict[str, dict[str, _Connection]] = {}
         """By machine and id of the peer, the connections that are up at that end."""
         self._cut: set[tuple[str, str]] = set()
 
-    def add(self, node: SimulatedNode) -> None:
+    def add(self, node: Machine) -> None:
         for other in self._nodes.values():
             if other.node_id != node.node_id:
                 self._redial(_pair(node.machine, other.machine))
@@ -179,7 +177,7 @@ class SimulatedNetwork:
         for node, other in (nodes, nodes[::-1]):
             self._later(node, self.delay_s, partial(self._connect, connection, node, other.hello(node)))
 
-    def _runs_twice(self, node: SimulatedNode, peer: SimulatedNode) -> bool:
+    def _runs_twice(self, node: Machine, peer: Machine) -> bool:
         """Whether `peer` is connected to a process with the id of `node` that has started later."""
         if node.node_id not in self._links[peer.machine]:
             return False
@@ -187,11 +185,11 @@ class SimulatedNetwork:
         self.twins_refused += is_older
         return is_older
 
-    def _later(self, node: SimulatedNode, delay_s: tuple[float, float], action: Callable[[], None]) -> None:
+    def _later(self, node: Machine, delay_s: tuple[float, float], action: Callable[[], None]) -> None:
         """It happens to the node's process."""
         self._scheduler.after(self._random.uniform(*delay_s), lambda: node.run(action))
 
-    def _connect(self, connection: _Connection, node: SimulatedNode, hello: Hello) -> None:
+    def _connect(self, connection: _Connection, node: Machine, hello: Hello) -> None:
         if not connection.is_broken:
             earlier = self._links[node.machine].get(hello.node_id)
             if earlier is not None:
@@ -240,7 +238,7 @@ class SimulatedNetwork:
         self._redial(connection.ends)
 
 
-def _are_apart(one: SimulatedNode, other: SimulatedNode) -> bool:
+def _are_apart(one: Machine, other: Machine) -> bool:
     """Whether the handshake shows that they belong to two clusters. Both are told so."""
     has_ids = min(one.protocol_version, other.protocol_version) >= CLUSTER_ID_VERSION
     for node, peer in ((one, other), (other, one)):

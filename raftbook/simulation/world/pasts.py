@@ -5,15 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftbook.history.questions import Find, FindCandles, FindItems, Question, answer
 from raftbook.history.selection import items_of
 from raftbook.history.store import Store, decompress
-
-if TYPE_CHECKING:
-    from raftbook.simulation.world.node import SimulatedNode
-    from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.execution import EntryResult
 
 _QUESTIONS: Final[tuple[Question, ...]] = (
     *(Find(what, 100_000) for what in ("trades", "fills", "orders", "transfers")),
@@ -37,10 +34,10 @@ class Pasts:
         """By a start or a snapshot. What led to it is not told."""
         self._told[node_id] = index
 
-    def entry_applied(self, node: SimulatedNode, result: EntryResult) -> None:
+    def entry_applied(self, node_id: str, result: EntryResult) -> None:
         index = result.log_index
-        store, after = self._stores[node.node_id], self._told.get(node.node_id, 0)
-        self._told[node.node_id] = index
+        store, after = self._stores[node_id], self._told.get(node_id, 0)
+        self._told[node_id] = index
         while store.index < after:
             self._supply(store, after)
         if index > store.index:

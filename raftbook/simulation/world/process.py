@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from raftbook.errors import LevelUnknownError, SnapshotError, StorageError, StorageFullError
 from raftbook.member.member import Member
@@ -19,16 +19,15 @@ from raftbook.replication.snapshot_transfer import Installation
 from raftbook.replication.storage.storage_space import keep_reserve
 from raftbook.replication.storage.write_ahead_log import Batch
 from raftbook.simulation.world.disk import PowerLossError
+from raftbook.simulation.world.invariants import Invariants
+from raftbook.simulation.world.machine import Machine
 from raftbook.simulation.world.network import SimulatedNetwork
+from raftbook.simulation.world.settings import ClusterSettings
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NEWEST_LEVEL
-
-if TYPE_CHECKING:
-    from raftbook.simulation.world.cluster import ClusterSettings
-    from raftbook.simulation.world.node import SimulatedNode
 
 
 class ProcessKilledError(Exception):
@@ -40,7 +39,8 @@ class SimulatedTransport:
     """A node's PeerTransport."""
 
     _network: SimulatedNetwork
-    _node: SimulatedNode
+    _node: Machine
+    _checks: Invariants
 
     @property
     def connected(self) -> tuple[str, ...]:
@@ -48,7 +48,7 @@ class SimulatedTransport:
 
     def send(self, peer: str, message: Message) -> bool:
         self._node.crash_point("send")
-        self._node.checks.message_sent(self._node, peer, message)
+        self._checks.message_sent(self._node, peer, message)
         return self._network.send(self._node.machine, peer, message)
 
     def send_many(self, peers: Sequence[str], message: Message) -> tuple[str, ...]:
@@ -62,7 +62,8 @@ class SimulatedTransport:
 class WatchedReplica:
     """Stands between the log and the member's replica. Tells the checks and the waiting clients what was executed."""
 
-    _node: SimulatedNode
+    _node: Machine
+    _checks: Invariants
     _replica: StateReplica = field(init=False)
     _result: EntryResult = field(init=False)
     """Of the entry that was applied last."""
@@ -80,14 +81,14 @@ class WatchedReplica:
     def apply(self, index: int, entry: bytes) -> None:
         node = self._node
         node.crash_point("apply")
-        node.checks.entry_comes(node, index, entry)
+        self._checks.entry_comes(node, index, entry)
         if node.newest_level < NEWEST_LEVEL and _raises_level(entry):
             copy = StateMachine.from_snapshot(node.state.to_snapshot())
             copy.apply(index, entry)
             check_level(node, copy)
         node.replica_apply(self._replica, index, entry)
         node.applied.append((index, entry))
-        node.checks.entry_applied(node, index, self._result)
+        self._checks.entry_applied(node, index, self._result)
         for execution in self._result:
             answer = node.waiting.pop((execution.origin, execution.sequence), None)
             if answer is not None:
@@ -95,9 +96,9 @@ class WatchedReplica:
 
     def advance(self, index: int, voters: Voters | None, cluster_id: str | None) -> None:
         node = self._node
-        node.checks.entry_comes(node, index, None)
+        self._checks.entry_comes(node, index, None)
         self._replica.advance(index, voters, cluster_id)
-        node.checks.entry_applied(node, index, EntryResult(index, node.state.exchange.time))
+        self._checks.entry_applied(node, index, EntryResult(index, node.state.exchange.time))
 
     def decode(self, body: bytes) -> ReplicatedState:
         return self._replica.decode(body)
@@ -105,7 +106,7 @@ class WatchedReplica:
     def restore(self, index: int, state: ReplicatedState) -> None:
         self._replica.restore(index, state)
         self._node.restored_at.append(index)
-        self._node.checks.state_restored(self._node, index)
+        self._checks.state_restored(self._node, index)
 
     # What the replica tells.
 
@@ -127,7 +128,7 @@ def _raises_level(entry: bytes) -> bool:
     return any(isinstance(command, RaiseLevel) for run in runs for command in run.commands)
 
 
-def check_level(node: SimulatedNode, state: StateMachine) -> None:
+def check_level(node: Machine, state: StateMachine) -> None:
     """What the engine of the release that the node runs would do."""
     if state.exchange.feature_level > node.newest_level:
         raise LevelUnknownError(f"{node.node_id} knows only the levels up to {node.newest_level}")
@@ -141,7 +142,8 @@ class SimulatedWriters:
     is done in one step, some milliseconds after it began.
     """
 
-    _node: SimulatedNode
+    _node: Machine
+    _checks: Invariants
     _member: Member
     _folder: StorageFolder
     _settings: ClusterSettings
@@ -175,7 +177,7 @@ class SimulatedWriters:
             self._folder.wal.mark_durable(batch)
             self.measure()
             self._member.raft.synced()
-            self._node.checks.node_moved(self._node)
+            self._checks.node_moved(self._node)
         elif self._compact_to is not None:
             index, self._compact_to = self._compact_to, None
             self._folder.wal.compact(index)
@@ -264,5 +266,5 @@ class SimulatedWriters:
         else:
             self._member.raft.install(installation)
             self._folder.snapshots.remove(self._folder.snapshots.superseded())
-        self._node.checks.node_moved(self._node)
+        self._checks.node_moved(self._node)
         self._node.schedule_step()
