@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 
-from cli.display.errors import WrongUsageError
+from raftbook.errors import ConfigError
 from raftbook.simulation.workload import OrderFlow
 from raftbook.trial.local_cluster import free_ports
 from raftbook.vocabulary import encode_command
@@ -68,13 +68,13 @@ class Scenario(NamedTuple):
 
 
 def choose_scenarios(against: Sequence[str], words: Sequence[str], rates: Sequence[int]) -> list[Scenario]:
-    """Raises WrongUsageError if there is nothing to measure or to compare."""
+    """Raises ConfigError if there is nothing to measure or to compare."""
     loads = {f"{rate:,} orders/s": Load("websocket", STREAMS, rate=rate) for rate in rates} or LOADS
     every = [Scenario("raftbook", place, kind, load) for place in PLACES for kind, load in loads.items()]
     every = [one for one in every if one.place == "the leader" or "HTTP" not in one.kind]
     for word in words:
         if not any(word.lower() in one.name.lower() for one in every):
-            raise WrongUsageError(f"--scenario {word} matches none of: {'; '.join(one.name for one in every)}")
+            raise ConfigError(f"--scenario {word} matches none of: {'; '.join(one.name for one in every)}")
     chosen = [one for one in every if not words or any(word.lower() in one.name.lower() for word in words)]
     kinds = {one.kind for one in chosen}
     for (system, place), compared in COMPARED.items():
@@ -82,7 +82,7 @@ def choose_scenarios(against: Sequence[str], words: Sequence[str], rates: Sequen
             chosen += [Scenario(system, place, kind, LOADS[kind]) for kind in compared if kind in kinds]
     for system in against:
         if all(one.system != system for one in chosen):
-            raise WrongUsageError(f"--against {system} cannot measure {', '.join(sorted(kinds))}; leave it out")
+            raise ConfigError(f"--against {system} cannot measure {', '.join(sorted(kinds))}; leave it out")
     if "etcd" in against and shutil.which("etcd") is None:
         raise BenchmarkFailedError("etcd is not installed; on Debian, run: apt-get install etcd-server")
     return chosen

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
 import tracemalloc
 from collections import Counter, OrderedDict, deque
@@ -14,8 +15,6 @@ from typing import Any, Final
 
 from sortedcontainers import SortedDict
 
-from cli.display.errors import tell
-from cli.files.order_file import read_commands
 from raftbook.engine import (
     AddInstrument,
     Command,
@@ -32,6 +31,7 @@ from raftbook.node.garbage_collector import tune_garbage_collector
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
 from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trial.recorded_flow import read_commands
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook_bench.measurement import BATCH, SEED, Bench, Measurement, cancel, limit, market, resting_orders
 
@@ -172,13 +172,17 @@ def recorded_day(engine: Engine, _bench: Bench) -> Chunks:
     """The commands that restore all orders and trades of AMZN at Nasdaq on 2012-06-21 (LOBSTER's sample)"""
     path = recorded_file()
     if path is None:
-        tell(f"{RECORDED} is left out, since {RECORDED_FILE} is missing; name its folder in RAFTBOOK_TEST_DATA")
+        _tell(f"{RECORDED} is left out, since {RECORDED_FILE} is missing; name its folder in RAFTBOOK_TEST_DATA")
         return
-    commands = read_commands(path, symbol="AMZN", account="nasdaq")
+    commands = read_commands(path, symbol="AMZN", account="nasdaq", tell=_tell)
     while True:
         engine.start(AddInstrument("AMZN", 4, 0, Number(1, 4), Number(1, 0)))
         for first in range(0, len(commands), CHUNK):
             yield commands[first : first + CHUNK]
+
+
+def _tell(sentence: str) -> None:
+    sys.stderr.write(f"raftbook: {sentence}\n")
 
 
 def recorded_file() -> Path | None:

@@ -13,15 +13,15 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from itertools import count, islice, pairwise
 from typing import Any, Final, NamedTuple
 
-from cli.demo.log_check import check_logs, read_log
-from cli.demo.traders import Ledger
 from raftbook.client import RaftbookClient
 from raftbook.engine import Command
-from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.node.garbage_collector import tune_garbage_collector
 from raftbook.offline import StoredNode
 from raftbook.simulation.workload import OrderFlow
+from raftbook.trial.doors import HttpDoor
+from raftbook.trial.ledger import Ledger
 from raftbook.trial.local_cluster import LocalCluster
+from raftbook.trial.log_check import check_logs, read_log
 from raftbook_bench.measurement import (
     SEED,
     SYMBOL,
@@ -38,6 +38,7 @@ CLIENTS: Final = 6
 BATCH: Final = 10
 PATIENCE_S: Final = 15.0
 """A command without a definite answer by then has failed."""
+COUNTED_AS: Final = {"definite": "answered", "refused": "refused", "unknown": "in doubt"}
 SNAPSHOT_S: Final = 1_800.0
 
 
@@ -55,18 +56,18 @@ class Clients:
     `commands` counts those that were answered or failed, that a node refused, and that are in doubt (sent, no answer).
     """
 
-    def __init__(self, urls: Sequence[str], ledger: Ledger) -> None:
+    def __init__(self, cluster: LocalCluster, node_ids: Sequence[str], ledger: Ledger) -> None:
         self.batches: list[Batch] = []
         self.commands: Counter[str] = Counter()
-        self._urls, self._ledger = urls, ledger
+        self._door, self._node_ids = HttpDoor(cluster, ledger, busy_timeout_s=0), node_ids
         self._is_ending = False
 
     @contextlib.asynccontextmanager
     async def trading(self) -> AsyncIterator[None]:
         """At the end, everything is answered."""
-        async with RaftbookClient(self._urls, timeout_s=1.0) as client, asyncio.TaskGroup() as tasks:
+        async with self._door, asyncio.TaskGroup() as tasks:
             for number in range(CLIENTS):
-                tasks.create_task(self._trade([client.at(url) for url in self._urls], number))
+                tasks.create_task(self._trade(number))
             try:
                 yield
             finally:
@@ -83,40 +84,18 @@ class Clients:
         """Of the batches that were answered in this time."""
         return [batch.answered_at - batch.began_at for batch in self.batches if start <= batch.answered_at < end]
 
-    async def _trade(self, nodes: Sequence[RaftbookClient], number: int) -> None:
+    async def _trade(self, number: int) -> None:
         name, turns = uuid.uuid4().hex[:8], count(number)
         flow = OrderFlow(SEED + number, accounts=[f"{name}-a", f"{name}-b"], client_order_id_prefix=f"{name}-")
         while not self._is_ending:
-            commands, began_at = list(islice(flow, BATCH)), time.monotonic()
-            self._ledger.submit(commands)
-            while commands and time.monotonic() < began_at + PATIENCE_S:
-                sent_at = time.monotonic()
-                commands = await self._submit(nodes[next(turns) % len(nodes)], commands)
-                if not commands:
-                    self.batches.append(Batch(began_at, sent_at, time.monotonic()))
+            records, began_at = self._door.ledger.add(islice(flow, BATCH)), time.monotonic()
+            while records and time.monotonic() < began_at + PATIENCE_S:
+                attempts = await self._door.send(self._node_ids[next(turns) % len(self._node_ids)], records)
+                self.commands.update(COUNTED_AS[attempt.outcome] for attempt in attempts)
+                if not (records := [record for record in records if not record.is_settled]):
+                    self.batches.append(Batch(began_at, attempts[0].sent_at, time.monotonic()))
                 await asyncio.sleep(0.02)
-            self.commands["failed"] += len(commands)
-
-    async def _submit(self, node: RaftbookClient, commands: list[Command]) -> list[Command]:
-        """Returns the commands without a definite answer."""
-        try:
-            reports = await node.submit_once(commands, wait_s=1.5, busy_timeout_s=0)
-        except (UnreachableError, ProblemError) as error:
-            if isinstance(error, ProblemError) and error.status < 429:
-                raise
-            self.commands["refused"] += len(commands)
-            return commands
-        except OutcomeUnknownError:
-            self.commands["in doubt"] += len(commands)
-            return commands
-        answers = list(zip(commands, reports, strict=True))
-        pending = [command for command, report in answers if report["status"] == "pending"]
-        for command, report in answers:
-            if report["status"] != "pending":
-                self._ledger.answer(command, report, time.monotonic())
-        self.commands["in doubt"] += len(pending)
-        self.commands["answered"] += len(commands) - len(pending)
-        return pending
+            self.commands["failed"] += len(records)
 
 
 class Recovery:
@@ -127,7 +106,7 @@ class Recovery:
         self._absent = ""
 
     def _clients(self) -> Clients:
-        return Clients([url for node_id, url in self._cluster.urls.items() if node_id != self._absent], self._ledger)
+        return Clients(self._cluster, [one for one in self._cluster.node_ids if one != self._absent], self._ledger)
 
     async def failover_under_load(self) -> dict[str, float]:
         """SIGKILL to the leader while 6 clients trade at all nodes. Time until the first answer to orders sent later"""

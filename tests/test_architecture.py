@@ -170,7 +170,7 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
 
 ENTRY_POINTS = {"raftbook": "raftbook.client", "raftbook.__main__": "cli.main"}
 """These two import upwards, and only when they are asked to."""
-MOVING = ("raftbook.server", "raftbook.desk", "raftbook.sharding", "raftbook_bench")
+MOVING = ("raftbook.server", "raftbook.desk", "raftbook.sharding")
 
 
 @pytest.mark.parametrize("module", MODULES, ids=[module.name for module in MODULES])

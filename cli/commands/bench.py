@@ -11,6 +11,7 @@ import typer
 from cli.common import options
 from cli.display.errors import WrongUsageError
 from cli.display.output import print_result
+from raftbook.errors import ConfigError
 
 app = typer.Typer()
 
@@ -90,7 +91,10 @@ def bench(
 
     instead = [name for name, is_wanted in of_engine.items() if is_wanted]
     subjects = SUBJECTS[:-1] if subject == "all" else instead or [subject]
-    chosen = choose_scenarios(against or [], scenarios or [], rates or []) if "cluster" in subjects else []
+    try:
+        chosen = choose_scenarios(against or [], scenarios or [], rates or []) if "cluster" in subjects else []
+    except ConfigError as error:
+        raise WrongUsageError(str(error)) from error
     if chosen:
         encoded_histogram([1.0])  # Fails before anything is measured if HdrHistogram is missing.
     if plot is not None:

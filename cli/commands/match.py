@@ -47,10 +47,10 @@ def match(
     """
     from cli.display.errors import ExitCode, WrongUsageError, tell
     from cli.files.matcher import Matcher
-    from cli.files.order_file import read_batches
     from raftbook.errors import InvalidCommandError
     from raftbook.json_format import dumps
     from raftbook.order_files import OrderFileReader
+    from raftbook.order_files.streams import read_batches
 
     matcher = Matcher(instrument or ())
     symbols = list(matcher.exchange.instruments)

@@ -16,14 +16,17 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 
-from cli.demo.log_check import LogCheck, check_logs, read_log
-from cli.demo.traders import BATCH, Ledger, Trader
-from cli.files.order_file import read_commands
+from cli.display.errors import tell
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import LimitsConfig
 from raftbook.simulation.workload import OrderFlow
-from raftbook.trial.local_cluster import ACME, LocalCluster, are_free
-from raftbook.vocabulary.commands import AddAsset, AddInstrument, Command, Deposit, NewOrder
+from raftbook.trial.doors import HttpDoor
+from raftbook.trial.ledger import Ledger
+from raftbook.trial.local_cluster import LocalCluster, are_free, funded_market
+from raftbook.trial.log_check import LogCheck, check_logs, read_log
+from raftbook.trial.recorded_flow import read_commands
+from raftbook.trial.traders import BATCH, Trader
+from raftbook.vocabulary.commands import AddInstrument, Command, NewOrder
 from raftbook.vocabulary.types import Number
 
 NODES: Final = 3
@@ -32,6 +35,7 @@ START_DEADLINE_S: Final = 60.0
 RETURN_DEADLINE_S: Final = 60.0
 DOWN_S: Final = 1.0
 """How long a killed node stays down once there is another leader."""
+ANSWER_S: Final = 10.0
 REFRESH_S: Final = 0.5
 BOOK_DEPTH: Final = 5
 RESERVE_BYTES: Final = 1 << 20
@@ -41,16 +45,7 @@ RESERVE_BYTES: Final = 1 << 20
 def money_market() -> dict[str, Any]:
     """Arguments of LocalCluster: all traders have play money, and so have the accounts with which people try things."""
     traders = [account for number in range(NODES * TRADERS_PER_NODE) for account in accounts_of(number)]
-    shares = ACME._replace(base_asset=ACME.symbol, quote_asset="USD", maker_fee=Number(5, 2), taker_fee=Number(1, 1))
-    return {
-        "assets": [AddAsset(ACME.symbol, 0), AddAsset("USD", 4)],
-        "instruments": [shares],
-        "deposits": [
-            Deposit(account, asset, Number(amount, 0), f"{account}-{asset}")
-            for account in ("default", "alice", "bob", *traders)
-            for asset, amount in ((ACME.symbol, 1_000_000), ("USD", 100_000_000))
-        ],
-    }
+    return funded_market(["default", "alice", "bob", *traders])
 
 
 def accounts_of(trader: int) -> list[str]:
@@ -87,14 +82,15 @@ class Run:
         """The market that is shown."""
         return self.cluster.config.instruments[0].symbol
 
-    def add_traders(
-        self, clients: Mapping[str, RaftbookClient], seed: int, commands_per_s: float, batch: int = BATCH
-    ) -> None:
+    def door(self) -> HttpDoor:
+        return HttpDoor(self.cluster, self.ledger, collects=True, timeout_s=ANSWER_S)
+
+    def add_traders(self, door: HttpDoor, seed: int, commands_per_s: float, batch: int = BATCH) -> None:
         """Adds traders at each node, with generated orders. Together they submit up to `commands_per_s`."""
-        homes = [node_id for node_id in clients for _ in range(TRADERS_PER_NODE)]
+        homes = [node_id for node_id in self.cluster.node_ids for _ in range(TRADERS_PER_NODE)]
         for number, home in enumerate(homes):
             flow = OrderFlow(seed + number, (self.symbol,), accounts_of(number), client_order_id_prefix=f"{number}-")
-            self.traders.append(Trader(home, clients, flow, self.ledger, commands_per_s / len(homes), batch))
+            self.traders.append(Trader(door, home, flow, commands_per_s / len(homes), batch))
 
     async def fail_over(self, *, in_order: bool = False) -> None:
         """Kills the leader. Returns when another node leads, and the killed node is back and has caught up.
@@ -207,7 +203,7 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
     if plan.data is not None:
         # A file without symbols is named after its symbol, such as AMZN_flow_5.csv.gz.
         symbol = re.sub(r"[^A-Za-z0-9-]", "", plan.data.name.split("_")[0].split(".")[0])[:24] or "ACME"
-        recorded = read_commands(plan.data, symbol=symbol, account="recorded")
+        recorded = read_commands(plan.data, symbol=symbol, account="recorded", tell=tell)
     # Nobody recorded how much money there was.
     market = {"instruments": _instruments_of(recorded)} if recorded else money_market()
     limits = LimitsConfig(
@@ -235,14 +231,13 @@ async def _trade(plan: Plan, recorded: Sequence[Command], run: Run) -> None:
     """Runs traders and failovers at the same time, until the time is up or the recorded flow has ended."""
     run.phase = "trading"
     stop = asyncio.Event()
-    async with RaftbookClient(run.cluster.url("n1")) as client:
-        clients = {node_id: client.at(url) for node_id, url in run.cluster.urls.items()}
+    async with run.door() as door:
         if recorded:
             flow = (command._replace(not_after=time.time_ns() + RECORDED_LIFETIME_NS) for command in recorded)
             # Any node takes orders; this one is probably a follower.
-            run.traders.append(Trader("n2", clients, flow, run.ledger, math.inf))
+            run.traders.append(Trader(door, "n2", flow, math.inf))
         else:
-            run.add_traders(clients, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
+            run.add_traders(door, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
         trading = asyncio.gather(*(trader.run(stop) for trader in run.traders))
         killing = asyncio.create_task(_kill_leaders(plan, run, trading))
         try:
@@ -318,14 +313,13 @@ async def run_open_market(
     limits = LimitsConfig(storage_reserve_bytes=RESERVE_BYTES)
     ports = USUAL_PORTS if are_free(USUAL_PORTS) else None
     with LocalCluster(folder, name="demo", limits=limits, ports=ports, **money_market()) as cluster:
-        run = Run(cluster, Ledger(keeps_answers=False))
+        run = Run(cluster, Ledger("counts"))
         cluster.start()
         await cluster.wait_for_leader(deadline_s=START_DEADLINE_S)
         announce({node_id: f"{url}/" for node_id, url in cluster.urls.items()})
         run.phase = "trading"
-        async with run.shown(show), RaftbookClient(cluster.url("n1")) as client:
-            clients = {node_id: client.at(url) for node_id, url in cluster.urls.items()}
-            run.add_traders(clients, seed, commands_per_s, MARKET_BATCH)
+        async with run.shown(show), run.door() as door:
+            run.add_traders(door, seed, commands_per_s, MARKET_BATCH)
             try:
                 async with asyncio.TaskGroup() as tasks:
                     for trader in run.traders:

@@ -23,7 +23,7 @@ from cli.display.errors import ExitCode, tell
 from cli.display.output import OutputFormat, print_json, wants_table
 from cli.files.bulk_submission import opened, refusal
 from cli.files.matcher import ORIGIN, execute
-from cli.files.order_file import command_of, lines_of_file
+from cli.files.order_file import lines_of_file
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.listing import Fees
 from raftbook.engine.state.order import Order, OrderRequest, order_of
@@ -40,6 +40,7 @@ from raftbook.json_format import (
     order_to_json,
 )
 from raftbook.json_format.numbers import average_price
+from raftbook.order_files.streams import command_of
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import Command, NewOrder, SetStatus

@@ -14,29 +14,25 @@ import asyncio
 import os
 from array import array
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from datetime import UTC, datetime
 from hashlib import blake2b
-from itertools import chain, count, pairwise
-from pathlib import Path
+from itertools import chain, pairwise
 from typing import IO, TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
 from cli.display.errors import WrongUsageError, tell
-from raftbook.errors import ConfigError, InvalidCommandError
-from raftbook.json_format import Admit, Json, KeptConditions, command_from_json
+from raftbook.errors import InvalidCommandError
+from raftbook.json_format import Json, KeptConditions
 from raftbook.json_format.typed.iso_times import mistaken_unit
 from raftbook.json_format.typed.spellings import respelled
 from raftbook.order_files import Line, OrderFileReader, with_decided_numbers
+from raftbook.order_files.streams import CHUNK_BYTES, command_of, read_batches
 
 if TYPE_CHECKING:
-    from io import BufferedReader
-
     from raftbook.json_format.decimals import Decimals
-    from raftbook.vocabulary.commands import Command
 
-CHUNK_BYTES: Final = 1 << 16
 LINES_NAMED: Final = 5
 """How many lines that cannot be read a message names after the first."""
 
@@ -60,16 +56,6 @@ class FileCommand(NamedTuple):
     def client_order_id(self) -> str:
         """Empty where the command has none."""
         return str(self.document.get("client_order_id", ""))
-
-
-def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[list[Line]]:
-    """Yields the commands that each chunk completes, as soon as it arrives.
-
-    Raises InvalidCommandError if the input as a whole has no orders.
-    """
-    while chunk := stream.read1(CHUNK_BYTES):
-        yield reader.feed(chunk)
-    yield reader.finish()
 
 
 async def lines_of_pipe(
@@ -107,13 +93,6 @@ async def _readable(file_descriptor: int) -> None:
         await ready.wait()
     finally:
         loop.remove_reader(file_descriptor)
-
-
-def command_of(line: Line, name_it: Callable[[], str], admit: Admit) -> Command:
-    """The command on a line. `name_it` makes a missing client order id. Raises InvalidCommandError."""
-    if line.text is None:
-        raise InvalidCommandError(line.fault)
-    return command_from_json(line.text, generate_client_order_id=name_it, admit=admit)
 
 
 def read_command(line: Line) -> FileCommand:
@@ -164,26 +143,6 @@ def lines_of_file(name: str, descriptor: int, decimals: Decimals, sheet: str | N
 def _tell_notes(name: str, reader: OrderFileReader) -> None:
     for note in reader.notes:
         tell(f"{name}, {note}")
-
-
-def read_commands(path: Path, *, symbol: str, account: str) -> list[Command]:
-    """All commands of a file. `symbol` and `account` are for commands that name none. Raises ConfigError."""
-    reader = OrderFileReader({"symbol": symbol, "account": account})
-    numbers = count(1)
-    place = str(path)
-    commands = []
-    try:
-        with path.open("rb") as stream:
-            for line in chain.from_iterable(read_batches(stream, reader)):
-                place = f"{path}, line {line.number}"
-                commands.append(command_of(line, lambda: f"order-{next(numbers)}", KeptConditions()))
-            place = str(path)
-    except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
-    except InvalidCommandError as error:
-        raise ConfigError(f"{place}: {error}") from error
-    _tell_notes(str(path), reader)
-    return commands
 
 
 class OrderFile:

@@ -53,6 +53,20 @@ FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
 ACME: Final = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
 
 
+def funded_market(accounts: Iterable[str]) -> dict[str, Any]:
+    """Arguments of LocalCluster: ACME is paid in USD, with fees, and these accounts have plenty of both."""
+    shares = ACME._replace(base_asset=ACME.symbol, quote_asset="USD", maker_fee=Number(5, 2), taker_fee=Number(1, 1))
+    return {
+        "assets": [AddAsset(ACME.symbol, 0), AddAsset("USD", 4)],
+        "instruments": [shares],
+        "deposits": [
+            Deposit(account, asset, Number(amount, 0), f"{account}-{asset}")
+            for account in accounts
+            for asset, amount in ((ACME.symbol, 1_000_000), ("USD", 100_000_000))
+        ],
+    }
+
+
 class NodeFailedError(RaftbookError):
     """A node's process ended by itself; the message holds the end of its log."""
 

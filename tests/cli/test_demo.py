@@ -1,4 +1,4 @@
-"""`raftbook demo`: that it finds what is wrong, and that with real nodes nothing is."""
+"""`raftbook demo` with real nodes. tests/trial shows that its check finds what is wrong."""
 
 from __future__ import annotations
 
@@ -21,123 +21,10 @@ from pathlib import Path
 import pytest
 
 from cli.demo.command import temporary_folder
-from cli.demo.log_check import check_logs
-from cli.demo.traders import Ledger
 from raftbook.client import connect
 from raftbook.errors import ConfigError
-from raftbook.json_format import report_to_json
-from raftbook.offline import LogEntry
-from raftbook.replication.journal import REGULAR_COMMAND
-from raftbook.state_machine import StateMachine
 from raftbook.trial.local_cluster import NodeFailedError
-from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder
-from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, Number, OrderType, Side, TimeInForce
 from tests.cli.command_line import PROJECT_ROOT, environment
-
-ONE = Number(1, 0)
-ACME = AddInstrument("ACME", 2, 0, Number(1, 2), ONE)
-
-
-def order(client_order_id, side=Side.BUY, time_in_force=TimeInForce.GTC):
-    return NewOrder("ACME", "alice", client_order_id, side, OrderType.LIMIT, time_in_force, Number(100, 0), ONE)
-
-
-class Run:
-    """A history in which everything holds: logs of three nodes, their digests, and a client's honest ledger."""
-
-    def __init__(self, commands):
-        self.ledger = Ledger()
-        self.entries = []
-        state = StateMachine()
-        for index, command in enumerate([ACME, *commands], start=1):
-            self.ledger.submit([command])
-            raw = encode_entry(index, [RawRun("n1.1", index, (encode_command(command),))])
-            self.entries.append(LogEntry(index, 1, REGULAR_COMMAND + raw))
-            (execution,) = state.apply(index, raw)
-            report = report_to_json("n1.1", index, execution, state.exchange.instruments)
-            self.ledger.answer(command, report, at=float(index))
-        self.logs = {node_id: list(self.entries) for node_id in ("n1", "n2", "n3")}
-        self.digests = dict.fromkeys(self.logs, state.chain_digest.hex())
-
-    def check(self):
-        return check_logs(self.logs, self.digests, len(self.entries), self.ledger)
-
-    def told(self, position, **changes):
-        """The client was told something else than the log holds."""
-        self.ledger.answers[position] = self.ledger.answers[position]._replace(**changes)
-
-
-@pytest.fixture
-def run():
-    """Two orders that trade, a third that is canceled, and a cancel that is refused."""
-    return Run([order("a1"), order("a2", Side.SELL), order("a3"), CancelOrder("alice", None, "a3"), order("a3")])
-
-
-class TestLogCheck:
-    def test_finds_nothing_where_everything_holds(self, run):
-        check = run.check()
-        assert check.problems == ()
-        assert (check.orders, check.trades, check.lost, check.duplicated) == (3, 1, 0, 0)
-
-    def test_finds_an_accepted_order_that_no_log_holds(self, run):
-        run.ledger.submit([order("a9")])
-        run.ledger.answers.append(run.ledger.answers[1]._replace(sequence=99, order=("alice", "a9")))
-        check = run.check()
-        assert check.lost == 1
-        assert "('alice', 'a9')" in " ".join(check.problems)
-
-    def test_finds_an_order_that_was_entered_twice(self):
-        """The engine forgets an account's oldest closed orders, so there is a way to do it."""
-        others = (order(f"b{number}", time_in_force=TimeInForce.IOC) for number in range(CLOSED_ORDERS_KEPT + 1))
-        ioc = order("a1", time_in_force=TimeInForce.IOC)
-        check = Run([ioc, *others, ioc]).check()
-        assert check.duplicated == 1
-        assert "('alice', 'a1')" in " ".join(check.problems)
-
-    @pytest.mark.parametrize(
-        "changes",
-        [
-            {"log_index": 3},
-            {"order_id": 7},
-            {"filled_quantity": "1"},
-            {"is_accepted": False, "order": None},
-            {"sequence": 77},
-            {"origin": "n2.1"},
-        ],
-        ids=str,
-    )
-    def test_finds_an_answer_that_the_log_does_not_bear_out(self, run, changes):
-        run.told(1, **changes)
-        assert any("answers differ from the log" in problem for problem in run.check().problems)
-
-    def test_finds_a_refused_order_in_the_log(self, run):
-        run.told(1, is_accepted=False)
-        assert any("refused are in the log" in problem for problem in run.check().problems)
-
-    def test_finds_an_order_that_nobody_submitted(self, run):
-        run.ledger.submitted_orders.discard(("alice", "a1"))
-        assert any("never submitted" in problem for problem in run.check().problems)
-
-    def test_finds_a_log_that_differs(self, run):
-        run.logs["n3"][2] = LogEntry(3, 1, REGULAR_COMMAND + encode_entry(3, []))
-        assert any("log of n3 differs" in problem for problem in run.check().problems)
-
-    def test_finds_a_log_that_is_short(self, run):
-        for log in run.logs.values():
-            del log[-1]
-        assert any("ends at index 5" in problem for problem in run.check().problems)
-
-    def test_finds_a_node_whose_digest_is_not_its_log_s(self, run):
-        run.digests["n2"] = "00" * 32
-        assert any("n2 said digest" in problem for problem in run.check().problems)
-
-
-def test_the_longest_gap_is_that_around_a_kill():
-    ledger = Ledger()
-    ledger.growth_times = [0.0, 5.0, 5.1, 6.0, 6.1, 20.0]
-    assert ledger.longest_gap_s(start=5.05, end=6.05) == pytest.approx(0.9)
-    assert ledger.longest_gap_s(start=30.0, end=31.0) == 0.0
 
 
 @pytest.fixture

@@ -9,17 +9,18 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from cli.demo import scenario, traders
-from cli.demo.traders import Ledger, Trader
-from raftbook.client import RaftbookClient
+from cli.demo import scenario
 from raftbook.errors import NoQuorumError
 from raftbook.simulation.workload import OrderFlow
-from raftbook.trial import local_cluster
+from raftbook.trial import local_cluster, traders
+from raftbook.trial.doors import HttpDoor
+from raftbook.trial.ledger import Ledger
 from raftbook.trial.local_cluster import LocalCluster
+from raftbook.trial.traders import Trader
 from tests.support.raw_http import serving, until
 
 
-async def test_a_trader_that_was_stopped_between_head_and_body_sends_its_orders_again():
+async def test_a_trader_that_was_stopped_between_head_and_body_sends_its_orders_again(tmp_path):
     statuses = []
 
     class StoppedOnce(httpx.AsyncHTTPTransport):
@@ -37,10 +38,12 @@ async def test_a_trader_that_was_stopped_between_head_and_body_sends_its_orders_
 
     ledger = Ledger()
     async with (
-        serving(body_timeout_s=0.05) as (server, (host, port)),
-        RaftbookClient(f"http://{host}:{port}", transport=StoppedOnce()) as client,
+        serving(body_timeout_s=0.05) as (server, (_, port)),
+        HttpDoor(
+            LocalCluster(tmp_path, node_count=1, ports=(1, port)), ledger, transport=StoppedOnce(), timeout_s=60
+        ) as door,
     ):
-        await Trader("n1", {"n1": client}, islice(OrderFlow(1), 3), ledger, 1e9).run(asyncio.Event())
+        await Trader(door, "n1", islice(OrderFlow(1), 3), 1e9).run(asyncio.Event())
     assert ledger.outcomes.total() == 3
     assert statuses[0] == 408
 
@@ -57,7 +60,7 @@ async def test_a_trader_makes_up_for_a_second_and_not_for_all_that_it_missed(mon
 
     monkeypatch.setattr(traders, "time", SimpleNamespace(monotonic=lambda: clock.now))
     monkeypatch.setattr(traders, "asyncio", SimpleNamespace(sleep=sleep, Lock=asyncio.Lock))
-    trader = Trader("n1", {}, islice(OrderFlow(1), 10), Ledger(), commands_per_s=1, batch=1)
+    trader = Trader(SimpleNamespace(ledger=Ledger()), "n1", islice(OrderFlow(1), 10), commands_per_s=1, batch=1)
     trader._deliver = deliver
     await trader.run(asyncio.Event())
     assert sent_at == [0, 601, 601, 601, 602, 603, 604, 605, 606, 607]

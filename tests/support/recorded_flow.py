@@ -9,7 +9,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from cli.files.order_file import read_commands
+from raftbook.trial.recorded_flow import read_commands
 from raftbook.vocabulary.commands import AddInstrument, Command
 from raftbook.vocabulary.types import Number
 
@@ -34,7 +34,7 @@ def read_recorded_flow(path: Path, account: str, last_row: int) -> list[Recorded
     with tempfile.NamedTemporaryFile("w", suffix=".csv") as part:
         part.writelines(lines)
         part.flush()
-        commands = read_commands(Path(part.name), symbol="AMZN", account=account)
+        commands = read_commands(Path(part.name), symbol="AMZN", account=account, tell=print)
     return [
         RecordedCommand(int(row["row"]), command, row["maker"].replace("~", ":") or None)
         for row, command in zip(csv.DictReader(lines), commands, strict=True)

@@ -15,8 +15,8 @@ import pytest
 
 from raftbook.trial.local_cluster import free_ports
 from tests.system.clients import Clients
-from tests.system.log_checks import check_against_logs
 from tests.system.raftbook_command import command_of, environment, raftbook
+from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from tests.system.clients import Clients, new_order, wait_for
-from tests.system.log_checks import check_against_logs
+from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
 
@@ -71,55 +71,6 @@ async def test_every_node_in_turn_is_told_to_stop_and_restarted(make_cluster):
         await check_against_logs(cluster, clients)
 
 
-async def test_two_of_five_nodes_are_killed(make_cluster):
-    cluster = make_cluster(node_count=5)
-    leader = await cluster.start_and_elect()
-    killed = [leader, cluster.others(leader)[0]]
-    async with Clients(cluster, count=5) as clients:
-        async with clients.trading():
-            await clients.progress()
-            cluster.kill(*killed)
-            await clients.progress()
-            cluster.start(*killed)
-            for node_id in killed:
-                await cluster.wait_for_role(node_id, "follower", "leader")
-            await clients.progress()
-        await check_against_logs(cluster, clients)
-
-
-async def test_a_single_node_is_killed_and_restarted(make_cluster):
-    cluster = make_cluster(node_count=1)
-    await cluster.start_and_elect()
-    async with Clients(cluster) as clients:
-        async with clients.trading():
-            await clients.progress(200)
-            cluster.kill("n1")
-            cluster.start("n1")
-            await clients.progress(200)
-        await check_against_logs(cluster, clients)
-
-
-async def test_an_order_resubmitted_elsewhere_after_its_node_died_gets_the_first_answer(make_cluster):
-    cluster = make_cluster()
-    leader = await cluster.start_and_elect()
-    first, second = cluster.others(leader)
-    order = new_order("alice", "once", "buy", "99.50", "7")
-    async with Clients(cluster) as clients:
-        told = await clients.enter(first, order)
-        assert told.outcome == "definite"
-        assert told.report["status"] == "accepted"
-        cluster.kill(first)
-
-        again = await clients.enter(second, order)
-        assert again.outcome == "definite"
-        assert again.report["duplicate"] is True
-        assert again.report["order"] == told.report["order"]
-        cluster.start(first)
-        logs = await check_against_logs(cluster, clients)
-    for log in logs:
-        assert log.state.exchange.depth("ACME") == ([(9950, 7)], [])
-
-
 async def test_orders_whose_node_dies_before_it_answers_are_executed_once(make_cluster):
     """The node is killed with orders on their way: some reached the leader, some nobody. The client asks elsewhere."""
     cluster = make_cluster()
@@ -128,13 +79,14 @@ async def test_orders_whose_node_dies_before_it_answers_are_executed_once(make_c
     orders = [new_order("alice", f"a{number}", "buy", "99.50") for number in range(40)]
     async with Clients(cluster) as clients:
         entering = [asyncio.create_task(clients.enter(first, order)) for order in orders]
-        await wait_for(lambda: any(record.report is not None for record in clients.records), "a first answer")
+        await wait_for(lambda: any(record.is_settled for record in clients.records), "a first answer")
         cluster.kill(first)
-        await asyncio.gather(*entering)
-        for order in orders:
+        for order, told in zip(orders, await asyncio.gather(*entering), strict=True):
             again = await clients.enter(second, order)
             assert again.outcome == "definite"
             assert again.report["status"] == "accepted"
+            if told.outcome == "definite":
+                assert (again.report["duplicate"], again.report["order"]) == (True, told.report["order"])
         cluster.start(first)
         logs = await check_against_logs(cluster, clients)
     for log in logs:

@@ -17,8 +17,8 @@ from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.types import Number
 from tests.system.clients import Clients, new_order, wait_for
-from tests.system.log_checks import check_against_logs
 from tests.system.raftbook_command import raftbook
+from tests.system.stopped_nodes import check_against_logs
 
 
 def damage_state(folder: Path, node_id: str) -> None:

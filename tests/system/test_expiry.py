@@ -1,42 +1,27 @@
-"""Orders that expire in a cluster of real processes that has nothing else to do."""
+"""A real node that has nothing else to do wakes up for an expiry. tests/simulation/test_expiry.py has the clusters."""
 
 from __future__ import annotations
 
-import asyncio
+import itertools
 import time
-from typing import Final
 
 from tests.system.clients import Clients, new_order
-from tests.system.log_checks import check_against_logs
-
-LIFETIME_S: Final = 2.0
-MAX_LATENESS_S: Final = 1.0
-"""From an expiry to its execution at every node. Ten milliseconds on a machine that has nothing else to do."""
-IDLE_S: Final = 3.0
+from tests.system.stopped_nodes import check_against_logs
 
 
-async def test_an_order_expires_in_an_idle_cluster_and_all_nodes_agree(make_cluster):
-    cluster = make_cluster()
-    leader = await cluster.start_and_elect()
+async def test_an_order_expires_in_an_idle_node(make_cluster):
+    cluster = make_cluster(node_count=1)
+    await cluster.start_and_elect()
     async with Clients(cluster) as clients:
-        await clients.enter(leader, new_order("alice", "stays", "buy", "99.00"))
-        await cluster.wait_for_rest()
-        expire_time = time.time_ns() + round(LIFETIME_S * 1e9)
-        order = new_order("alice", "gone", "buy", "100.00", time_in_force="gtd", expire_time=expire_time)
-        attempt = await clients.enter(cluster.others(leader)[0], order)
-        assert attempt.report is not None
-        assert (attempt.report["status"], attempt.report["order"]["status"]) == ("accepted", "open")
-        entered_index = attempt.report["log_index"]
-
-        await cluster.wait_for_applied(entered_index + 1)
-        assert expire_time <= time.time_ns() <= expire_time + MAX_LATENESS_S * 1e9
-        index, _digest = await cluster.wait_for_rest()
-        assert index == entered_index + 1, "one entry, of which nobody is the submitter"
-        await asyncio.sleep(IDLE_S)
-        assert (await cluster.wait_for_rest())[0] == index, "and none after it"
-
-        for log in await check_against_logs(cluster, clients):
-            exchange = log.state.exchange
-            statuses = {known.client_order_id: known.status.label for known in exchange.orders(open_only=False)}
-            assert statuses == {"gone": "expired", "stays": "open"}
-            assert 0 <= exchange.time - expire_time <= MAX_LATENESS_S * 1e9
+        for tenths in itertools.count(3, 10):  # On a slow machine, an order may have expired when it arrives.
+            expire_time = time.time_ns() + tenths * 10**8
+            order = new_order("alice", f"a{tenths}", "buy", "100.00", time_in_force="gtd", expire_time=expire_time)
+            report = (await clients.enter("n1", order)).report
+            if report["status"] == "accepted":
+                break
+            assert time.time_ns() > expire_time, report
+        await cluster.wait_for_applied(report["log_index"] + 1)
+        assert time.time_ns() >= expire_time
+        (log,) = await check_against_logs(cluster, clients)
+    assert log.state.index == report["log_index"] + 1, "one entry, of which nobody is the submitter"
+    assert [known.status.label for known in log.state.exchange.orders(open_only=False)] == ["expired"]

@@ -15,8 +15,8 @@ from raftbook.security.signing import format_key
 from tests.support.certificates import make_certificates
 from tests.support.sample_orders import order
 from tests.system.clients import Clients, new_order
-from tests.system.log_checks import check_against_logs
 from tests.system.raftbook_command import raftbook
+from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 from tests.system.test_api_keys import FOUNDING_KEYS, MONITOR, OPERATOR
 

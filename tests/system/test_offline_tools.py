@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from raftbook.config.cluster import LimitsConfig
 from raftbook.errors import NotHeldError
+from raftbook.json_format import command_to_json
 from raftbook.offline import StoredNode
 from tests.system.clients import Clients
-from tests.system.log_checks import check_against_logs
 from tests.system.raftbook_command import raftbook
+from tests.system.stopped_nodes import check_against_logs
 from tests.system.test_catch_up import WITNESS, start_with_a_leader_that_compacts, wait_for_base_index
 
 if TYPE_CHECKING:
@@ -71,7 +72,10 @@ async def test_folders_are_read_while_their_nodes_trade(make_cluster, tmp_path):
             assert [line["log_index"] for line in lines] == list(range(1, int(index) + 1))
         logs = await check_against_logs(cluster, clients)
     assert [log.node_id for log in logs if log.is_whole] == [WITNESS]
-    sent = {record.key for record in clients.records}
+    sent = {
+        (one["op"], one["account"], one["client_order_id"])
+        for one in (command_to_json(record.command) for record in clients.records)
+    }
     named = {
         (one["command"]["op"], one["command"]["account"], one["command"]["client_order_id"])
         for line in lines

@@ -13,13 +13,14 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raftbook.json_format import command_to_json, dumps, report_to_json
+from raftbook.trial.log_check import OF_OPERATORS
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import Number
 from tests.support.recorded_flow import read_recorded_flow
 from tests.system.clients import Clients, wait_for
-from tests.system.log_checks import OF_OPERATORS, replay
 from tests.system.raftbook_command import command_of, environment, raftbook
+from tests.system.stopped_nodes import replay
 from tests.system.system_cluster import DEADLINE_S
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.documented_commands import reader, steps_of
 from tests.support.earlier_release import WITH_LEVEL_3, WITHOUT_LEVELS, install_earlier_release
 from tests.system.clients import Clients, wait_for
-from tests.system.log_checks import check_against_logs
 from tests.system.pasts import assert_equal, pasts
+from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 PAGE = PROJECT_FOLDER / "docs" / "operating" / "rolling-upgrade.md"
@@ -67,7 +67,7 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
     with reader(tmp_path / "reader") as reading, UpgradedCluster(tmp_path / "nodes", release, reading.ports) as cluster:
         leader = await cluster.start_and_elect()
         # The clients trade for long, and each of their orders is checked afterwards.
-        async with Clients(cluster, pause_s=0.15) as clients:
+        async with Clients(cluster, commands_per_s=25, unknown_field="average_price") as clients:
             async with clients.trading():
                 await clients.progress()
                 await asyncio.to_thread(reading.follow, before)

@@ -13,8 +13,8 @@ from raftbook.errors import RaftbookError
 from raftbook.trial.local_cluster import ACME, free_ports
 from raftbook.vocabulary.events import EventKind, OrderEvent
 from tests.support.prepared_processes import PreparedProcess
-from tests.system.log_checks import replay
 from tests.system.raftbook_command import environment
+from tests.system.stopped_nodes import replay
 from tests.system.system_cluster import DEADLINE_S
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ import pytest
 from raftbook.config.cluster import LimitsConfig
 from tests.support.small_file_system import fill, small_file_system
 from tests.system.clients import POLL_S, Clients, new_order
-from tests.system.log_checks import check_against_logs
 from tests.system.raftbook_command import raftbook
+from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
 if TYPE_CHECKING:
@@ -185,17 +185,6 @@ async def test_leaders_without_room_hand_over_until_a_majority_has_none_and_noth
             await assert_refused_while_a_majority_is_full(cluster, clients, disks, leader, successor)
             await cluster.wait_for_applied(await last_index(cluster, successor), leader)
             assert (await clients.post_order(leader, order)).status_code == 200
-        await check_against_logs(cluster, clients)
-
-
-async def test_while_both_followers_have_no_room_every_node_refuses_orders_and_nothing_is_lost(make_cluster_with_disks):
-    cluster, disks = make_cluster_with_disks()
-    full = cluster.others(await cluster.start_and_elect())
-    async with Clients(cluster) as clients:
-        async with clients.trading():
-            await clients.progress()
-            disks.fill(*full)
-            await assert_refused_while_a_majority_is_full(cluster, clients, disks, *full)
         await check_against_logs(cluster, clients)
 
 

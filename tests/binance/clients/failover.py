@@ -26,14 +26,14 @@ from raftbook.vocabulary.events import OrderEvent, Trade
 from raftbook.vocabulary.types import EventKind
 from tests.binance.clients.environments import CLIENTS
 from tests.binance.clients.isolation import enter_own_network, environment_of_client
-from tests.system.log_checks import replay
 from tests.system.raftbook_command import raftbook
+from tests.system.stopped_nodes import stop_and_replay
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from tests.system.log_checks import ReplayedLog
+    from tests.system.stopped_nodes import ReplayedLog
 
     Told = dict[str, Any]
 
@@ -71,14 +71,11 @@ async def run(folder: Path, seconds: float, kill_every_s: float) -> None:
             }
             kills = await kill_leaders(cluster, seconds, kill_every_s)
         told = {account: trader.result() for account, trader in traders.items()}
-        index, digest = await cluster.wait_for_rest()
-        assert await cluster.terminate() == dict.fromkeys(cluster.node_ids, 0)
-        for node_id in cluster.node_ids:
-            log = replay(node_id, cluster.data_folder(node_id), index)
-            assert log.state.chain_digest.hex() == digest, f"{node_id} has another state"
+        _, logs = await stop_and_replay(cluster)
+        for log in logs:
             for account in ROLES:
                 check_account(log, account, told[account])
-            audit = raftbook("log", "audit", "--data-dir", str(cluster.data_folder(node_id)), folder=folder)
+            audit = raftbook("log", "audit", "--data-dir", str(cluster.data_folder(log.node_id)), folder=folder)
             assert audit.returncode == 0, audit.stdout + audit.stderr
     print(f"The leader was killed {kills} times in {seconds:g} s. Nothing was lost or doubled.")
     for account, one in told.items():

@@ -2,6 +2,7 @@
 
     python -m tests.system.chaos --seeds 1-20                   each seed for some ten seconds
     python -m tests.system.chaos --seeds 7 --nodes 5 --story    one seed again, with its schedule and its story
+    python -m tests.system.chaos --seeds 7 --door binance       through this door; by default the seed chooses one
     make chaos CHAOS="--seeds 1-200 --seconds 30"
 
 The exit code is 0 where nothing was violated. A seed that found something leaves its folder behind: the nodes' logs,
@@ -24,6 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from raftbook.trial.doors import DOORS
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces, probe
 from tests.system.chaos.life import live
 from tests.system.chaos.packet_filter import begin_network
@@ -61,6 +63,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
         default=[(3,), (1, 3, 5, 3)],
         help="such as 3, or 1,3,5,3 for a cluster that grows and shrinks; of several, the seeds take turns",
     )
+    parser.add_argument("--door", choices=DOORS, help="that the traders use; by default, the seeds take turns")
     parser.add_argument("--seconds", type=float, default=DEFAULT_SECONDS, help="in which faults begin, for each seed")
     parser.add_argument("--folder", type=Path, help="where the clusters' files go; made anew in the temporary folder")
     parser.add_argument("--story", action="store_true", help="print each schedule, and what became of it")
@@ -94,7 +97,7 @@ def _run(options: argparse.Namespace) -> int:
     for seed in options.seeds:
         outcome = _live_one(seed, options, folder)
         outcomes.append(outcome)
-        print(_row(str(seed), [outcome]), flush=True)
+        print(_row(f"{seed} {outcome.door}", [outcome]), flush=True)
     print(_row("total", outcomes))
     _print_totals(outcomes, time.monotonic() - began)
     if options.report is not None:
@@ -111,7 +114,7 @@ def _live_one(seed: int, options: argparse.Namespace, folder: Path) -> Outcome:
     if options.story:
         print(schedule, flush=True)
     own_folder = folder / f"{'-'.join(map(str, voters))}-nodes-seed-{seed}"
-    outcome = asyncio.run(live(schedule, own_folder, probe(), voters=voters))
+    outcome = asyncio.run(live(schedule, own_folder, probe(), voters=voters, door=_door(seed, options)))
     if options.story:
         print("what became of it:", *outcome.story, sep="\n")
     if outcome.violations:
@@ -128,20 +131,25 @@ def _voters(seed: int, options: argparse.Namespace) -> tuple[int, ...]:
     return options.nodes[seed % len(options.nodes)]
 
 
+def _door(seed: int, options: argparse.Namespace) -> str:
+    return options.door or list(DOORS)[seed % len(DOORS)]
+
+
 def _again(seed: int, options: argparse.Namespace) -> str:
     voters = ",".join(map(str, _voters(seed, options)))
-    return f"python -m tests.system.chaos --seeds {seed} --nodes {voters} --seconds {options.seconds:g} --story"
+    chosen = f"--seeds {seed} --nodes {voters} --door {_door(seed, options)} --seconds {options.seconds:g}"
+    return f"python -m tests.system.chaos {chosen} --story"
 
 
 _HEADING: Final = (
-    f"{'seed':>6} {'faults':>7} {'passed over':>11} {'not here':>8} {'orders':>8} {'failed':>6} {'longest gap':>11} "
+    f"{'seed':>14} {'faults':>7} {'passed over':>11} {'not here':>8} {'orders':>8} {'failed':>6} {'longest gap':>11} "
     f"{'to heal':>8} {'took':>7} {'violations':>10}"
 )
 
 
 def _row(name: str, outcomes: Sequence[Outcome]) -> str:
     return (
-        f"{name:>6} {sum(o.faults.total() for o in outcomes):>7,} {sum(o.passed_over.total() for o in outcomes):>11,} "
+        f"{name:>14} {sum(o.faults.total() for o in outcomes):>7,} {sum(o.passed_over.total() for o in outcomes):>11,} "
         f"{sum(o.lacking.total() for o in outcomes):>8,} {sum(o.submissions for o in outcomes):>8,} "
         f"{sum(o.failed_orders for o in outcomes):>6,} "
         f"{max((o.longest_gap_s for o in outcomes), default=0):>9.2f} s "

@@ -15,15 +15,17 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from raftbook.config.cluster import LimitsConfig
+from raftbook.config.cluster import BinanceConfig, LimitsConfig
 from raftbook.errors import RaftbookError
 from raftbook.replication.storage.disk import FileDisk
 from raftbook.replication.storage.write_ahead_log import inspect
+from raftbook.trial.local_cluster import funded_market
 from tests.support import peer_routes
 from tests.system.chaos.injected_faults import InjectedFaults, build_library
 from tests.system.chaos.node_exits import Life, judge
 from tests.system.chaos.packet_filter import losing
 from tests.system.chaos.tmpfs import mount_tmpfs
+from tests.system.clients import accounts_of
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import SystemCluster
 
@@ -60,7 +62,14 @@ class ChaosCluster(SystemCluster):
         witness: str | None,
     ) -> None:
         limits = LimitsConfig(storage_reserve_bytes=RESERVE_BYTES)
-        super().__init__(folder, node_count=node_count, proxied=True, limits=limits)
+        super().__init__(
+            folder,
+            node_count=node_count,
+            proxied=True,
+            limits=limits,
+            **funded_market([*accounts_of(node_count + 1), "probe"]),
+        )
+        self.config = msgspec.structs.replace(self.config, binance=BinanceConfig(enabled=True))
         folder.mkdir(parents=True, exist_ok=True)
         if witness is not None:
             for node_id in self.others(witness):

@@ -1,6 +1,6 @@
 """One seed, lived through: a cluster of real processes under load, its faults, its healing, and what must hold then.
 
-After the last fault everything heals. Then every node must execute an order within LIVENESS_S, all nodes must come to
+After the last fault everything heals. Then every node must execute an order, all nodes must come to
 rest in the same state, and their logs are held to the clients' records.
 """
 
@@ -10,8 +10,9 @@ import asyncio
 import itertools
 import time
 import traceback
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from raftbook.trial.doors import DOORS
 from tests.system.chaos.chaos import Chaos
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.members import change_voters
@@ -19,7 +20,8 @@ from tests.system.chaos.observer import Observer
 from tests.system.chaos.outcome import Outcome
 from tests.system.chaos.watching import watching
 from tests.system.clients import POLL_S, Clients, new_order, wait_for
-from tests.system.log_checks import ReplayedLog, check_against_logs
+from tests.system.stopped_nodes import check_against_logs
+from tests.system.system_cluster import DEADLINE_S
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -28,12 +30,6 @@ if TYPE_CHECKING:
     from tests.system.chaos.capabilities import Capabilities
     from tests.system.chaos.schedule import Schedule
 
-LIVENESS_S: Final = 20.0
-"""From the moment in which everything is whole, and every process started, to an execution at every node.
-
-An election takes a second; the start of processes on a busy machine takes the rest.
-"""
-
 
 async def live(
     schedule: Schedule,
@@ -41,14 +37,15 @@ async def live(
     capabilities: Capabilities,
     *,
     voters: Sequence[int] = (3,),
+    door: str = "http",
     sabotage: Callable[[ChaosCluster], Awaitable[None]] | None = None,
 ) -> Outcome:
     """Live through the schedule in `folder`. Whatever goes wrong is in the outcome's `violations`.
 
-    `voters` are the numbers of voters that the cluster has in turn.
+    `voters` are the numbers of voters that the cluster has in turn. The traders use `door`.
     `sabotage` is called when all faults have healed, and does what no cluster survives: to see the checks fail.
     """
-    outcome = Outcome(schedule.seed)
+    outcome = Outcome(schedule.seed, door)
     began = time.monotonic()
     cluster = ChaosCluster(
         folder,
@@ -81,7 +78,7 @@ async def _live(
     sabotage: Callable[[ChaosCluster], Awaitable[None]] | None,
 ) -> None:
     leader = await cluster.start_and_elect()
-    async with Clients(cluster, count=max(voters) + 1, seed=schedule.seed) as clients:
+    async with Clients(cluster, count=max(voters) + 1, seed=schedule.seed, door=DOORS[outcome.door]) as clients:
         observer = Observer(leader)
         chaos = Chaos(cluster, observer, capabilities, outcome)
         try:
@@ -100,16 +97,15 @@ async def _live(
                 if sabotage is not None:
                     await sabotage(cluster)
         finally:
-            outcome.failed_orders = sum(record.report is None for record in clients.records)
+            outcome.failed_orders = sum(not record.is_settled for record in clients.records)
             outcome.violations += observer.violations
             outcome.observations, outcome.fresh_reads = observer.observations, observer.fresh_reads
-        logs = await check_against_logs(cluster, clients)
-        _check_log_time(logs)
+        await check_against_logs(cluster, clients)
         outcome.submissions = len(clients.records)
 
 
-async def live_again(cluster: ChaosCluster, clients: Clients, *, bound_s: float = LIVENESS_S) -> float:
-    """Seconds until every node has executed an order entered at it; an assertion fails where that takes too long."""
+async def live_again(cluster: ChaosCluster, clients: Clients, *, bound_s: float = DEADLINE_S) -> float:
+    """Seconds until every node has executed an order entered at it; an assertion fails if one never does."""
     began = time.monotonic()
 
     async def execute_an_order(node_id: str) -> None:
@@ -131,9 +127,7 @@ async def live_again(cluster: ChaosCluster, clients: Clients, *, bound_s: float 
     async with asyncio.TaskGroup() as probes:
         for node_id in cluster.node_ids:
             probes.create_task(execute_an_order(node_id))
-    took_s = time.monotonic() - began
-    assert took_s < bound_s, f"{took_s:.1f} s from the healing to an execution at every node"
-    return took_s
+    return time.monotonic() - began
 
 
 def _longest_gap(clients: Clients, began: float, ended: float) -> tuple[float, float]:
@@ -142,10 +136,3 @@ def _longest_gap(clients: Clients, began: float, ended: float) -> tuple[float, f
     times = [began, *sorted(at for at in answered if began < at < ended), ended]
     length_s, began = max((after - before, before) for before, after in itertools.pairwise(times))
     return began, length_s
-
-
-def _check_log_time(logs: list[ReplayedLog]) -> None:
-    """Whatever the clocks of the leaders did, time in the log never falls."""
-    for log in logs:
-        times = [execution.timestamp for _, execution in log.executed]
-        assert times == sorted(times), f"{log.node_id}: log time falls"

@@ -45,13 +45,13 @@ assert tried() == "connected"
 """
 
 DELAYED = """
+import subprocess
 with delaying(0.1):
     began = time.monotonic()
     assert tried() == "connected"
     assert time.monotonic() - began > 0.1
-began = time.monotonic()
 assert tried() == "connected"
-assert time.monotonic() - began < 0.1
+assert "netem" not in subprocess.getoutput("tc qdisc show dev lo")
 """
 
 FILLED = """

@@ -12,7 +12,8 @@ import pytest
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.injected_faults import InjectedFaults, build_library
 
-SLACK_S = 5.0
+SLACK_S = 300.0
+"""Half of what the clock jumps."""
 
 AFFLICTED = """
 import os, sys, threading, time
@@ -100,10 +101,9 @@ def test_a_write_is_torn_and_the_next_one_fails(faults, afflicted, tmp_path):
 def test_a_sync_hangs(faults, afflicted):
     faults.delay_syncs(0.5)
     began = time.monotonic()
-    assert afflicted("os.fdatasync(outside)") == "None"
-    unharmed_s = time.monotonic() - began
     assert afflicted("os.fdatasync(inside)") == "None"
-    assert time.monotonic() - began >= unharmed_s + 0.5
+    assert time.monotonic() - began >= 0.5
+    assert afflicted("os.fdatasync(outside)") == "None"
 
 
 def test_a_disk_lies(faults, afflicted, tmp_path):

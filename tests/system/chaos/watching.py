@@ -46,18 +46,11 @@ async def _keep_reading(node_id: str, cluster: ChaosCluster, clients: Clients, o
     url = f"{cluster.url(node_id)}/v1/book/ACME"
     async with httpx.AsyncClient(trust_env=False, timeout=2 * READING_S) as client:
         while True:
-            reported_index = _highest_reported_index(clients)
-            clients.barriers += 1
+            reported_index = clients.ledger.last_index
+            clients.ledger.barriers += 1
             # A node that is down, cut off or paused gives no answer, or no good one.
             with contextlib.suppress(httpx.HTTPError):
                 answer = await client.get(url, params={"consistency": "linearizable", "wait_s": f"{READING_S:g}"})
                 if answer.status_code == httpx.codes.OK:
                     observer.read(node_id, int(answer.headers["Raftbook-Log-Index"]), reported_index)
             await asyncio.sleep(INTERVAL_S)
-
-
-def _highest_reported_index(clients: Clients) -> int:
-    reports = (
-        attempt.report for record in clients.records for attempt in record.attempts if attempt.outcome == "definite"
-    )
-    return max((report["log_index"] for report in reports if report is not None), default=0)

@@ -1,0 +1,255 @@
+"""Checks that the logs hold what the traders were told: all of it, once, in its order, and nothing else.
+
+One log is replayed from its first entry through the nodes' state machine. All other logs are compared with it, byte by
+byte, and the digest of each node with that of the replay. So the result is true of all logs.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple, cast
+
+from raftbook.errors import DamagedLogError, NotHeldError
+from raftbook.json_format import Json, report_to_json
+from raftbook.member.member import CONFIGURATION_ORIGIN
+from raftbook.offline import Audit, EntryKind, LogEntry, Replay, StoredNode, audit_to_json
+from raftbook.state_machine import StateMachine
+from raftbook.trial.ledger import Answer, Attempt, Ledger, Record
+from raftbook.vocabulary.commands import (
+    AddInstrument,
+    AddNode,
+    Command,
+    NewOrder,
+    PromoteNode,
+    RaiseLevel,
+    RemoveNode,
+    Tick,
+)
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.types import NO_ORIGIN
+
+EXAMPLES_SHOWN: Final = 3
+OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode)
+"""The commands of a log that no trader sends."""
+
+
+class LogCheck(NamedTuple):
+    """`lost`: accepted orders that are not in the log. `duplicated`: orders that are in it more than once.
+
+    `assets` says of each asset how much there was, and where it went (raftbook/offline/audit.py). `problems` has a
+    sentence for everything that is wrong, and is empty if all is well.
+    """
+
+    orders: int
+    trades: int
+    refused: int
+    lost: int
+    duplicated: int
+    assets: list[Json]
+    problems: tuple[str, ...]
+
+
+def read_log(folder: Path) -> list[LogEntry]:
+    with StoredNode.open(folder) as node:
+        if node.problems:
+            raise DamagedLogError(node.problems[0])
+        if node.first_index != 1:
+            raise NotHeldError(f"the log in {folder} does not begin with entry 1; run the demo for a shorter time")
+        return list(node.entries())
+
+
+def with_commands(entry: LogEntry, executions: Iterable[Execution]) -> Iterator[tuple[Command, Execution]]:
+    """The executions of an entry that somebody has submitted, each with its command."""
+    decoded = entry.decode()
+    if decoded.kind is EntryKind.UNREADABLE:
+        raise DamagedLogError(f"entry {entry.log_index} cannot be read")
+    commands = {
+        (run.origin, sequence): command
+        for run in decoded.runs
+        for sequence, command in enumerate(run.commands, run.first_sequence)
+    }
+    return ((commands[one.origin, one.sequence], one) for one in executions if one.origin != NO_ORIGIN)
+
+
+def check_logs(
+    logs: Mapping[str, Sequence[LogEntry]], digests: Mapping[str, str], index: int, ledger: Ledger
+) -> LogCheck:
+    """Compares the traders' `ledger` with the nodes' `logs`. `digests` are the nodes' own, at `index`. Pure."""
+    first, *others = logs
+    check = _Check(logs[first][:index], ledger)
+    state = check.state
+    problems = [
+        f"the log of {node_id} differs from that of {first} before index {index}"
+        for node_id in others
+        if logs[node_id][:index] != logs[first][:index]
+    ]
+    if state.index != index:
+        problems.append(f"the log of {first} ends at index {state.index}, though {index} was applied")
+    problems += [
+        f"{node_id} said digest {digest} at index {index}, its log replayed gives {state.chain_digest.hex()}"
+        for node_id, digest in digests.items()
+        if digest != state.chain_digest.hex()
+    ]
+    problems += [
+        f"{len(cases)} {what}, such as {'; '.join(map(str, cases[:EXAMPLES_SHOWN]))}"
+        for what, cases in check.found.items()
+    ]
+    return LogCheck(
+        orders=len(check.entered),
+        trades=check.counts["trades"],
+        refused=check.counts["refused"],
+        lost=len(check.found.get(_LOST, ())),
+        duplicated=len(check.found.get(_DUPLICATED, ())),
+        assets=cast("list[Json]", audit_to_json(check.audit, state.exchange)["assets"]),
+        problems=(*problems, *check.audit.problems),
+    )
+
+
+_LOST: Final = "accepted orders are in no log"
+_DUPLICATED: Final = "orders were entered more than once"
+
+
+class _Copy(NamedTuple):
+    """One execution of a trader's command. `answer` is what the trader should have been told."""
+
+    node_id: str
+    log_index: int
+    timestamp: int
+    not_after: int | None
+    answer: Answer
+
+
+class _Check:
+    """Replays one log, and compares it with the ledger. `found` has the cases of each kind of fault."""
+
+    def __init__(self, entries: Sequence[LogEntry], ledger: Ledger) -> None:
+        self.found: defaultdict[str, list[object]] = defaultdict(list)
+        self.counts: Counter[str] = Counter()
+        self.entered: dict[tuple[str, str], _Copy] = {}
+        """By account and client order id, the copy that entered the order."""
+        self._ledger = ledger
+        self._attempts: dict[Command, list[Attempt]] = {}
+        """A flow may have equal commands, such as two cancels of one order. They share their attempts and copies."""
+        for record in ledger.records:
+            self._attempts.setdefault(record.command, []).extend(record.attempts)
+        self._copies: dict[Command, list[_Copy]] = {}
+        self._submissions: set[tuple[str, int]] = set()
+        self._time = 0
+        replay = Replay(StateMachine(), iter(entries), entries[-1].log_index if entries else 0)
+        self.state = replay.state
+        self.audit = Audit(self.state.exchange)
+        for entry, executions in replay:
+            self.audit.follow(executions)
+            for command, execution in with_commands(entry, executions):
+                self._executed(command, execution)
+        self.audit.finish()
+        self._check_counts()
+        self._check_real_time([answered for record in ledger.records for answered in self._confirmed(record)])
+
+    def _require(self, holds: bool, what: str, case: object) -> None:
+        if not holds:
+            self.found[what].append(case)
+
+    def _executed(self, command: Command, execution: Execution) -> None:
+        submission = (execution.origin, execution.sequence)
+        self._require(submission not in self._submissions, "submissions were executed twice", submission)
+        self._submissions.add(submission)
+        self._require(execution.timestamp >= self._time, "entries go back in time", execution.log_index)
+        self._time = execution.timestamp
+        self.counts["refused"] += not execution.accepted
+        self.counts["ticks"] += isinstance(command, Tick)
+        self.counts["removals"] += isinstance(command, RemoveNode)
+        self.counts["instruments"] += isinstance(command, AddInstrument) and execution.accepted
+        if isinstance(command, (Tick, *OF_OPERATORS)) or execution.origin == CONFIGURATION_ORIGIN:
+            return
+        report = report_to_json(*submission, execution, self.state.exchange.instruments)
+        self.counts["trades"] += sum(event["event"] == "trade" for event in cast("list[Json]", report["events"]))
+        node_id, answer = execution.origin.partition(".")[0], self._ledger.answer_of(report)
+        copy = _Copy(node_id, execution.log_index, execution.timestamp, command.not_after, answer)
+        # A node may only add a `not_after`, and must do so.
+        self._require(command.not_after is not None, "commands in the log never expire", command)
+        sent = command if command in self._attempts else command._replace(not_after=None)
+        self._require(sent in self._attempts, "commands in the log were never submitted", command)
+        self._copies.setdefault(sent, []).append(copy)
+        if isinstance(command, NewOrder) and execution.accepted and not report.get("duplicate"):
+            name = (command.account, command.client_order_id)
+            self._require(self.entered.setdefault(name, copy) is copy, _DUPLICATED, name)
+
+    def _check_counts(self) -> None:
+        for command, attempts in self._attempts.items():
+            copies = self._copies.get(command, [])
+            self._require(_were_sent(copies, attempts), "commands were executed more often than sent", command)
+        added, instruments = self.counts["instruments"], self.state.exchange.instruments
+        self._require(added == len(instruments), "instruments were added twice", list(instruments))
+        # `raftbook cluster remove-node` makes linearizable reads of its own while it waits.
+        ticks, reads = self.counts["ticks"], self._ledger.barriers
+        if reads is not None and not self.counts["removals"]:
+            self._require(ticks <= reads, "log has ticks without a cause", f"{ticks} for {reads} linearizable reads")
+
+    def _confirmed(self, record: Record) -> Iterator[tuple[Attempt, list[_Copy]]]:
+        """Checks each definite answer, and yields it with the copies that it may tell of."""
+        command = record.command
+        self._require(record.is_settled, "commands never got a definite answer", command)
+        for attempt in record.attempts:
+            if (answer := attempt.answer) is None:
+                continue
+            copies = [copy for copy in self._copies.get(command, ()) if _tells_of(attempt, answer, copy)]
+            self._require(bool(copies), "answers differ from the log", (command, answer))
+            if isinstance(command, NewOrder):
+                name = (command.account, command.client_order_id)
+                entered = self.entered.get(name)
+                if answer.is_accepted:
+                    self._require(entered is not None, _LOST, name)
+                    is_same = entered is None or entered.answer.order_id == answer.order_id
+                    self._require(is_same, "orders have another id in the log", name)
+                elif entered is not None:
+                    is_late = any(_may_outlive(refused, entered, record) for refused in copies)
+                    self._require(is_late, "orders that were refused are in the log", name)
+            if copies:
+                yield attempt, copies
+
+    def _check_real_time(self, confirmed: list[tuple[Attempt, list[_Copy]]]) -> None:
+        """What was answered before something else was sent has the lower log index."""
+        answered = sorted((attempt.answered_at, copies[0].log_index) for attempt, copies in confirmed)
+        highest = place = 0
+        for sent_at, index in sorted((attempt.sent_at, copies[-1].log_index) for attempt, copies in confirmed):
+            while place < len(answered) and answered[place][0] < sent_at:
+                highest = max(highest, answered[place][1])
+                place += 1
+            self._require(index > highest, "commands were executed before an earlier answer's entry", (index, highest))
+
+
+def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:
+    """Each attempt may lead to one copy from its node. Without a node, it may lead to many with one `not_after`."""
+    nodes = [attempt.node_id for attempt in attempts if attempt.outcome != "refused"]
+    others = set()
+    for copy in copies:
+        if copy.node_id in nodes:
+            nodes.remove(copy.node_id)
+        else:
+            others.add(copy.not_after)
+    return len(others) <= nodes.count(None)
+
+
+def _tells_of(attempt: Attempt, answer: Answer, copy: _Copy) -> bool:
+    if answer.submission is not None:
+        return answer == copy.answer
+    # The door tells only what became of the order.
+    is_same = answer[:3] == copy.answer[:3] if answer.is_accepted else not copy.answer.is_accepted
+    return is_same and attempt.node_id in (None, copy.node_id)
+
+
+def _may_outlive(refused: _Copy, entered: _Copy, record: Record) -> bool:
+    """Whether an order may be entered although one copy of it was refused.
+
+    An attempt without an answer may wait in a paused node, with a later `not_after`. The engine remembers the refusal
+    only until log time has passed the `not_after` of the refused copy.
+    """
+    return (
+        any(one.node_id in (None, entered.node_id) and one.outcome == "unknown" for one in record.attempts)
+        and entered.log_index > refused.log_index
+        and refused.not_after is not None
+        and entered.timestamp > refused.not_after
+    )
