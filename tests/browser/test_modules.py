@@ -6,11 +6,13 @@ import json
 import random
 import time
 from decimal import Decimal
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 import pytest_asyncio
 
+from raftbook.doors.v1.page import load_assets
 from raftbook.security import signing
 from raftbook.vocabulary.types import Role
 
@@ -34,10 +36,13 @@ async def blank(cluster: LocalCluster, browser: Browser) -> AsyncIterator[Page]:
     await context.close()
 
 
+MODULES = {Path(name).stem: name for name in load_assets() if name.endswith(".js")}
+
+
 async def run(page: Page, modules: str, code: str, argument: Any = None) -> Any:
     """What `code` returns, BigInts as texts with an n; `modules` are the names of those that it may use."""
     names = modules.split()
-    imports = ", ".join(f"import('/assets/{name}.js')" for name in names)
+    imports = ", ".join(f"import('/assets/{MODULES[name]}')" for name in names)
     function = f"""async (argument) => {{
       const [{", ".join(names)}] = await Promise.all([{imports}]);
       const run = async () => {{ {code} }};
@@ -46,7 +51,7 @@ async def run(page: Page, modules: str, code: str, argument: Any = None) -> Any:
     return json.loads(await page.evaluate(function, argument))
 
 
-INSTRUMENT = """const { Instrument } = await import("/assets/instrument.js");
+INSTRUMENT = """const { Instrument } = await import("/assets/market/instrument.js");
   const instrument = new Instrument({symbol: "ACME", price_decimals: 2, quantity_decimals: 3, tick_size: "0.05",
     lot_size: "0.005", min_quantity: "0.01", max_quantity: "1000", min_notional: "5", status: "trading"});"""
 
@@ -422,7 +427,7 @@ async def test_a_good_ticket_becomes_a_command_with_exact_texts(blank: Page):
     }  # fmt: skip
 
 
-BOOK = """const { LocalBook } = await import("/assets/book.js");
+BOOK = """const { LocalBook } = await import("/assets/market/book.js");
   const book = new LocalBook(instrument);
   book.apply({type: "snapshot", sequence: 1, status: "trading", last_price: "10.05",
     bids: [["10.00", "2"], ["9.00", "2"]], asks: [["10.10", "1"], ["10.20", "3"], ["12.00", "4"]]});
@@ -605,7 +610,7 @@ async def test_what_is_no_key_is_not_taken_for_one(blank: Page, text: str):
 
 # --- Money -----------------------------------------------------------------------------------------------------------
 
-COSTS = """const { Instrument } = await import("/assets/instrument.js");
+COSTS = """const { Instrument } = await import("/assets/market/instrument.js");
   const instrument = new Instrument({symbol: "COINUSD", price_decimals: 2, quantity_decimals: 3, tick_size: "0.01",
     lot_size: "0.005", status: "trading", base_asset: "COIN", quote_asset: "USD"});
   const costs = new funds.Costs(instrument, {name: "COIN", decimals: 8}, {name: "USD", decimals: 6},

@@ -287,7 +287,7 @@ async def test_notices_cover_no_part_of_the_ticket(pages: Pages, size: tuple[int
     if size == PHONE:
         await page.locator("#bottom-tabs [data-tab=trade]").click()
     covered = """async () => {
-      const { toast } = await import("/assets/toasts.js");
+      const { toast } = await import("/assets/basics/toasts.js");
       const text = "A reason of some length, and what to do. ".repeat(2);
       for (const title of ["one", "two", "three", "four"]) toast("bad", title, text);
       const ticket = document.getElementById("ticket").getBoundingClientRect();

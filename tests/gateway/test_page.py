@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from typing import TYPE_CHECKING
+from urllib.parse import urljoin
 
 import pytest
 
@@ -32,19 +33,19 @@ async def test_the_page_names_only_files_that_are_there(http: httpx.AsyncClient)
     assert page.status_code == 200
     assert page.headers["content-type"] == "text/html; charset=utf-8"
     named = re.findall(r'(?:src|href)="/assets/([^"]+)"', page.text)
-    assert {"main.js", "theme.css", "favicon.svg"} <= set(named)
+    assert {"main.js", "styles/theme.css", "favicon.svg"} <= set(named)
     for name in named:
         assert (await http.get(f"/assets/{name}")).status_code == 200, name
 
 
-@pytest.mark.parametrize("name", [name for name in ASSETS if name.endswith(".js") and "/" not in name])
+@pytest.mark.parametrize("name", [name for name in ASSETS if name.endswith(".js") and not name.startswith("vendor/")])
 def test_every_module_imports_only_files_that_are_there_and_says_what_it_is_for(name: str):
     source = ASSETS[name].body.decode()
     assert source.startswith("// ")
-    for imported in re.findall(r'^import .* from "\./([^"]+)";', source, re.MULTILINE):
-        assert imported in ASSETS, f"{name} imports {imported}"
+    for imported in re.findall(r'^import .* from "([^"]+)";', source, re.MULTILINE):
+        assert urljoin(name, imported) in ASSETS, f"{name} imports {imported}"
     assert "innerHTML" not in source
-    assert "parseFloat" not in source or name == "ladder.js", "a price is never a float"  # There it is a row's height.
+    assert "parseFloat" not in source or name == "market/ladder.js", "a price is never a float"  # A row's height.
 
 
 async def test_whatever_the_page_is_made_of_comes_with_its_licence():

@@ -1,6 +1,6 @@
 // Dark or light colors: those of the system until the user switches.
 
-import { byId } from "./dom.js";
+import { byId } from "../basics/dom.js";
 
 const STORED_AS = "raftbook.theme";
 

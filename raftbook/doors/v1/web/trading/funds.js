@@ -1,6 +1,6 @@
 // What an account has, and what its orders cost. Amounts are BigInts in units of their asset.
 
-import { formatUnits, grouped, parseUnits } from "./format.js";
+import { formatUnits, grouped, parseUnits } from "../basics/format.js";
 
 const FEE_DECIMALS = 4;
 /** A fee of 100 percent. Fees are in ten-thousandths of a percent. */

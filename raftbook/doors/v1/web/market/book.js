@@ -1,6 +1,6 @@
 // A local copy of one order book, by price level. Sequence numbers show whether an update is missing.
 
-import { parseUnits } from "./format.js";
+import { parseUnits } from "../basics/format.js";
 import { follows } from "./sequence.js";
 
 /** One side: prices in order, best first, and the quantity at each. Finding a price costs O(log n). */

@@ -1,11 +1,11 @@
 // The price chart: candles and volume, drawn by TradingView's Lightweight Charts from a CandleHistory.
 
 import { CandleHistory, INTERVALS } from "./candle_history.js";
-import { byId, element, everyFrame, setText } from "./dom.js";
-import { toCoordinate } from "./format.js";
+import { byId, element, everyFrame, setText } from "../basics/dom.js";
+import { toCoordinate } from "../basics/format.js";
 import { frameCandles } from "./framing.js";
 import { faded, palette } from "./palette.js";
-import { CandlestickSeries, createChart, HistogramSeries } from "./vendor/lightweight-charts-5.2.1.js";
+import { CandlestickSeries, createChart, HistogramSeries } from "../vendor/lightweight-charts-5.2.1.js";
 import { addZoomButtons } from "./zoom.js";
 
 const CANDLES = 500;

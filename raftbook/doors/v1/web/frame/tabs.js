@@ -1,6 +1,6 @@
 // The tabs of a phone, which shows one view at a time. A wide screen shows all panels.
 
-import { byId } from "./dom.js";
+import { byId } from "../basics/dom.js";
 
 export function startTabs() {
   const buttons = [...byId("bottom-tabs").children];

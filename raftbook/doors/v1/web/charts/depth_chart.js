@@ -1,7 +1,7 @@
 // The depth chart: how much is bid and asked up to each price, as two stepped areas around the middle.
 
-import { byId, everyFrame, setText } from "./dom.js";
-import { shareOf, toCoordinate } from "./format.js";
+import { byId, everyFrame, setText } from "../basics/dom.js";
+import { shareOf, toCoordinate } from "../basics/format.js";
 import { frameDepth } from "./framing.js";
 import { faded, palette } from "./palette.js";
 import { addZoomButtons, zoomByHand } from "./zoom.js";

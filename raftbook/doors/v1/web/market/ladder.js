@@ -1,8 +1,8 @@
 // The ladder: asks above, bids below, the best prices in the middle. Rows are reused, and a frame writes only what changed.
 
 import { gatherLevels } from "./book.js";
-import { byId, element, everyFrame, setText } from "./dom.js";
-import { shareOf } from "./format.js";
+import { byId, element, everyFrame, setText } from "../basics/dom.js";
+import { shareOf } from "../basics/format.js";
 
 const FEWEST_ROWS = 5;
 const ROWS_ON_A_PHONE = 8;

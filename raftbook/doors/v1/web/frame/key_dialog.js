@@ -1,7 +1,7 @@
 // The dialog to enter an API key, or to remove it.
 
-import { byId, setText } from "./dom.js";
-import { parseKey } from "./signing.js";
+import { byId, setText } from "../basics/dom.js";
+import { parseKey } from "../connection/signing.js";
 
 const ROLE_WORDS = {
   read: "read only",

@@ -1,7 +1,7 @@
 // Checks a ticket by the rules of the exchange (engine/SEMANTICS.md), so that most mistakes show while they are typed. The
 // exchange still decides: only it knows all orders.
 
-import { isDecimal, parseUnits } from "./format.js";
+import { isDecimal, parseUnits } from "../basics/format.js";
 
 /** Times in force by order type, the default first. */
 export const TIMES_IN_FORCE = {

@@ -1,6 +1,6 @@
 // The latest trades of one instrument, without gap or repeat.
 
-import { parseUnits } from "./format.js";
+import { parseUnits } from "../basics/format.js";
 
 const KEPT = 200;
 

@@ -2,11 +2,11 @@
 // after the last sequence number, and sends unanswered commands again where that is safe (delivery.js). It also moves when
 // its node is cut off from the majority, whose prices are old.
 
-import { clusterClock } from "./cluster_clock.js";
+import { clusterClock } from "../basics/cluster_clock.js";
 import { Delivery } from "./delivery.js";
-import { toJson } from "./format.js";
+import { toJson } from "../basics/format.js";
 import { nameOf, streamUrl } from "./nodes.js";
-import { Observable } from "./observable.js";
+import { Observable } from "../basics/observable.js";
 
 /** It doubles with each round in which no node answered, so that a slow link gets through in the end. */
 const CONNECT_TIMEOUT_MS = 3_000;

@@ -1,6 +1,6 @@
 // Keyboard shortcuts: single keys that work while no field has the focus. The help dialog lists them.
 
-import { byId, element } from "./dom.js";
+import { byId, element } from "../basics/dom.js";
 
 /** `actions`: name → function, for the names below. */
 const SHORTCUTS = [

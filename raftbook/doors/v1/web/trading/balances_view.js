@@ -1,8 +1,8 @@
 // The table of balances.
 
-import { byId, element, everyFrame, setText } from "./dom.js";
+import { byId, element, everyFrame, setText } from "../basics/dom.js";
 import { shorter } from "./funds.js";
-import { grouped } from "./format.js";
+import { grouped } from "../basics/format.js";
 
 export class BalancesView {
   #balances = null;

@@ -1,12 +1,12 @@
 // The commands of this page: sends them, and tells in words what became of them.
 
-import { NotTaken } from "./delivery.js";
-import { grouped } from "./format.js";
-import { nameOf } from "./nodes.js";
+import { NotTaken } from "../connection/delivery.js";
+import { grouped } from "../basics/format.js";
+import { nameOf } from "../connection/nodes.js";
 import { checkPrice, checkQuantity } from "./order_check.js";
 import { describe } from "./order_entry.js";
-import { inWords } from "./reasons.js";
-import { toast } from "./toasts.js";
+import { inWords } from "../basics/reasons.js";
+import { toast } from "../basics/toasts.js";
 
 export class Commands {
   #stream;

@@ -1,6 +1,6 @@
 // What an order would meet in the book as it is: an estimate of its total, and a warning where a price looks wrong.
 
-import { formatUnits } from "./format.js";
+import { formatUnits } from "../basics/format.js";
 
 /** A price further than this from the market is worth a warning. */
 const FAR_PERCENT = 2n;

@@ -1,6 +1,6 @@
 // Zoom for a chart: buttons in its head, and for a canvas the mouse wheel and two fingers.
 
-import { element } from "./dom.js";
+import { element } from "../basics/dom.js";
 
 const STEP = 1.4;
 

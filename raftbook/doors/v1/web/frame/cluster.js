@@ -1,9 +1,9 @@
 // The cluster panel: who leads, how far each node is, whether all have the same history, and which one this page uses.
 
 import { compareDigests } from "./digests.js";
-import { byId, element, setClass, setText } from "./dom.js";
-import { grouped } from "./format.js";
-import { nameOf } from "./nodes.js";
+import { byId, element, setClass, setText } from "../basics/dom.js";
+import { grouped } from "../basics/format.js";
+import { nameOf } from "../connection/nodes.js";
 
 const INTERVAL_MS = 1_000;
 const DIGITS_SHOWN = 7;

@@ -1,7 +1,7 @@
 // API keys in the browser. The secret stays in this tab (sessionStorage). A `trade` or `admin` key signs requests and is never
 // sent. raftbook/security/signing.py defines what is signed.
 
-import { clusterClock } from "./cluster_clock.js";
+import { clusterClock } from "../basics/cluster_clock.js";
 
 const STORED_AS = "raftbook.key";
 const KEY = /^rb_(read|trade|admin)_([a-z0-9]{8,32})_([A-Za-z0-9_-]{43})$/;

@@ -1,7 +1,7 @@
 // The list of the latest trades, the newest first.
 
-import { byId, element, everyFrame, setClass, setText } from "./dom.js";
-import { showTime } from "./format.js";
+import { byId, element, everyFrame, setClass, setText } from "../basics/dom.js";
+import { showTime } from "../basics/format.js";
 
 const MOST_ROWS = 60;
 const QUANTITY_ROOM = 7;

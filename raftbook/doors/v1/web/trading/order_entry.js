@@ -1,12 +1,12 @@
 // The ticket: checks an order while it is typed, says what it would cost, and sends it as one command.
 
-import { clusterClock } from "./cluster_clock.js";
-import { byId, element, everyFrame, setText } from "./dom.js";
-import { formatUnits, grouped, parseUnits } from "./format.js";
+import { clusterClock } from "../basics/cluster_clock.js";
+import { byId, element, everyFrame, setText } from "../basics/dom.js";
+import { formatUnits, grouped, parseUnits } from "../basics/format.js";
 import { shorter, showAmount } from "./funds.js";
 import { checkTicket, fieldsOf, mayPostOnly, TIMES_IN_FORCE } from "./order_check.js";
 import { boughtFor, estimate } from "./order_estimate.js";
-import { TIME_IN_FORCE_WORDS } from "./reasons.js";
+import { TIME_IN_FORCE_WORDS } from "../basics/reasons.js";
 
 const NUMBERS = ["price", "stopPrice", "quantity", "displayQuantity"];
 

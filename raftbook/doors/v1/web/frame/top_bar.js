@@ -1,10 +1,10 @@
 // The top bar: the last price, the day so far, the market's status, and the connection.
 
-import { clusterClock } from "./cluster_clock.js";
-import { byId, setClass, setText } from "./dom.js";
-import { classOfChange, parseUnits, showChange, showCompact, showTime } from "./format.js";
-import { nameOf } from "./nodes.js";
-import { keyProblem, STATUS_WORDS } from "./reasons.js";
+import { clusterClock } from "../basics/cluster_clock.js";
+import { byId, setClass, setText } from "../basics/dom.js";
+import { classOfChange, parseUnits, showChange, showCompact, showTime } from "../basics/format.js";
+import { nameOf } from "../connection/nodes.js";
+import { keyProblem, STATUS_WORDS } from "../basics/reasons.js";
 
 const DAY_S = 86_400;
 

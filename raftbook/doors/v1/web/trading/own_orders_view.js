@@ -1,8 +1,8 @@
 // The tables of open orders and fills, with the buttons to cancel and change orders.
 
-import { byId, element, everyFrame, icon, setText } from "./dom.js";
-import { grouped, parseUnits, shareOf, showTime } from "./format.js";
-import { inWords, TIME_IN_FORCE_WORDS, TYPE_WORDS } from "./reasons.js";
+import { byId, element, everyFrame, icon, setText } from "../basics/dom.js";
+import { grouped, parseUnits, shareOf, showTime } from "../basics/format.js";
+import { inWords, TIME_IN_FORCE_WORDS, TYPE_WORDS } from "../basics/reasons.js";
 
 const MOST_ROWS = 200;
 

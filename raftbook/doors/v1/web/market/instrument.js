@@ -1,6 +1,6 @@
 // An instrument: its numbers, and how its prices and quantities are read and shown.
 
-import { formatUnits, parseUnits, showShort, showUnits } from "./format.js";
+import { formatUnits, parseUnits, showShort, showUnits } from "../basics/format.js";
 
 export class Instrument {
   constructor(document) {

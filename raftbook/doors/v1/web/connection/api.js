@@ -1,6 +1,6 @@
 // Reads over HTTP: from the node that the page talks to, and from the others where that one does not answer.
 
-import { clusterClock } from "./cluster_clock.js";
+import { clusterClock } from "../basics/cluster_clock.js";
 
 const TIMEOUT_MS = 3_000;
 

@@ -1,6 +1,6 @@
 // Candles from GET /v1/candles, continued with live trades.
 
-import { parseUnits } from "./format.js";
+import { parseUnits } from "../basics/format.js";
 
 /** Length in seconds by name. */
 export const INTERVALS = { "1m": 60, "5m": 300, "1h": 3_600, "1d": 86_400 };

@@ -1,8 +1,8 @@
 // The list of markets: prices and changes of the day, and the choice of what the page shows.
 
-import { byId, element, setClass, setText } from "./dom.js";
-import { classOfChange, parseUnits, showChange } from "./format.js";
-import { STATUS_WORDS } from "./reasons.js";
+import { byId, element, setClass, setText } from "../basics/dom.js";
+import { classOfChange, parseUnits, showChange } from "../basics/format.js";
+import { STATUS_WORDS } from "../basics/reasons.js";
 
 const INTERVAL_MS = 2_000;
 /** With fewer markets a search is of no use. */
