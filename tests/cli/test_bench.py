@@ -32,7 +32,7 @@ from raftbook.simulation.workload import OrderFlow
 from raftbook_bench import binance, cluster, engine, feed, history, neighbours, processes, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
-from raftbook_bench.load import PREFIX, Load, Result, WebSocket, _requests, run_load
+from raftbook_bench.load import PREFIX, Generator, Load, Result, WebSocket, _requests, run_load
 from raftbook_bench.measurement import Bench, BenchmarkFailedError, Measurement, medians, percentile
 from tests.support.prepared_processes import PreparedCluster
 
@@ -217,15 +217,21 @@ async def test_the_same_orders_over_v1_and_over_binances_api(bench, monkeypatch)
         assert (figures["leader_cpu_to_v1"] == 1) == name.startswith("/v1")
 
 
-async def test_in_an_open_loop_a_node_that_stands_still_is_charged_for_all_orders_that_were_due(tmp_path):
+async def test_in_an_open_loop_a_standstill_is_charged_to_all_orders_that_were_due(tmp_path, monkeypatch):
     stall_s, rate = 0.3, 500
     bench, received = Bench(tmp_path, print, seconds=0.6), []
+    let_pass = Generator._pass
+
+    async def stand_still_first(generator, seconds):
+        if generator._from < generator._until == float("inf"):  # The measured time has just begun.
+            time.sleep(stall_s)  # noqa: ASYNC251 (it is to hold up the server and the load)
+        await let_pass(generator, seconds)
+
+    monkeypatch.setattr(Generator, "_pass", stand_still_first)
 
     async def answer(connection):
         async for message in connection:
             received.append(json.loads(message)["request_id"])
-            if len(received) == 150:
-                time.sleep(stall_s)  # noqa: ASYNC251 (it is to hold up this server)
             report = {"status": "accepted", "origin": "n1", "origin_sequence": 1, "log_index": 1, "timestamp": 1}
             await connection.send(json.dumps({"request_id": received[-1], "report": report}, separators=(",", ":")))
 

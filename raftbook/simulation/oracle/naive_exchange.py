@@ -19,12 +19,11 @@ from typing import Any
 
 from raftbook.simulation.oracle.naive_matching import arrive, auction_of, change_status, elect_stops, uncross
 from raftbook.simulation.oracle.naive_members import NaiveKeys, NaiveNodes
-from raftbook.simulation.oracle.naive_money import NaiveMoney
+from raftbook.simulation.oracle.naive_money import FundedRecords, NaiveMoney
 from raftbook.simulation.oracle.naive_records import (
     LARGEST,
     NaiveBook,
     NaiveOrder,
-    NaiveRecords,
     RefusedError,
     content_of,
     refuse_unless,
@@ -55,7 +54,7 @@ from raftbook.vocabulary.types import (
 )
 
 
-class NaiveExchange(NaiveRecords):
+class NaiveExchange(FundedRecords):
     def __init__(
         self, closed_orders_kept: int = CLOSED_ORDERS_KEPT, most_keys: int = MOST_KEYS, feature_level: int = 1
     ) -> None:

@@ -29,6 +29,13 @@ _Answered = tuple[Deposit | Withdraw | Transfer, int, Reason | None]
 """A command that was answered, when, and why it was refused, if it was."""
 
 
+class FundedRecords(NaiveRecords):
+    money: NaiveMoney
+
+    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[Number | None, ...]:
+        return self.money.settle(maker, taker, price, quantity)
+
+
 class NaiveMoney:
     """All amounts are in units of their asset, whose decimals `assets` has."""
 

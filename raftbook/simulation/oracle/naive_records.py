@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from fractions import Fraction
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.events import NO_INDICATION, Event, Indication, InstrumentEvent, OrderEvent, OrderState, Trade
@@ -23,9 +24,6 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
 )
-
-if TYPE_CHECKING:
-    from raftbook.simulation.oracle.naive_money import NaiveMoney
 
 LARGEST: Final = 2**63 - 1
 
@@ -189,7 +187,7 @@ class NaiveBook:
         return tuple(list(side.items()) for side in levels)
 
 
-class NaiveRecords:
+class NaiveRecords(ABC):
     """`orders` are all known, in order-id order, and `closed` those that are closed, in the order of their closing.
 
     `events` are those of the execution under way.
@@ -208,7 +206,10 @@ class NaiveRecords:
         self.arrival_count = 0
         self.events: list[Event] = []
         self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
-        self.money: NaiveMoney
+
+    @abstractmethod
+    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[Number | None, ...]:
+        """Moves the money of a trade. Returns the fees of maker and taker."""
 
     def account(self, name: str) -> AccountRecord:
         return self.accounts.get(name, AccountRecord(name))
@@ -268,7 +269,7 @@ class NaiveRecords:
         self.book_of(taker).last_price = price
         maker.take(quantity, price)
         taker.take(quantity, price)
-        fees = self.money.settle(maker, taker, price, quantity)
+        fees = self.settle(maker, taker, price, quantity)
         self.trade_count += 1
         parties = [(order.order_id, order.command.client_order_id, order.command.account) for order in (maker, taker)]
         terms = (self.trade_count, price, quantity, *parties[0], *parties[1], taker.command.side, auction, *fees)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from raftbook.simulation.oracle.naive_matching import is_inside, sellers_for
-from raftbook.simulation.oracle.naive_money import WHOLE_FEE, judge_fees
+from raftbook.simulation.oracle.naive_money import WHOLE_FEE, FundedRecords, judge_fees
 from raftbook.simulation.oracle.naive_records import (
     LARGEST,
     LASTING,
@@ -15,7 +15,6 @@ from raftbook.simulation.oracle.naive_records import (
     WITH_PRICE,
     NaiveBook,
     NaiveOrder,
-    NaiveRecords,
     in_units,
     refuse_unless,
 )
@@ -36,7 +35,7 @@ MOST_TIPS: Final = 100
 NS_PER_DAY: Final = 24 * 60 * 60 * 10**9
 
 
-def judge_new_order(records: NaiveRecords, book: NaiveBook, command: NewOrder) -> NaiveOrder:
+def judge_new_order(records: FundedRecords, book: NaiveBook, command: NewOrder) -> NaiveOrder:
     """The order that the command places, or RefusedError with the first reason against it."""
     _refuse_unless_open(book)
     is_stop, money = command.order_type in STOPS, records.money
@@ -73,7 +72,7 @@ def judge_new_order(records: NaiveRecords, book: NaiveBook, command: NewOrder) -
     return order
 
 
-def judge_replaced_order(records: NaiveRecords, order: NaiveOrder, command: ReplaceOrder) -> NaiveOrder:
+def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: ReplaceOrder) -> NaiveOrder:
     """A copy of the order as it would be, in no book, or RefusedError. The copy may have nothing left to trade."""
     book = records.book_of(order)
     _refuse_unless_open(book)
@@ -157,7 +156,7 @@ def _quantity(instrument: Instrument, number: Number) -> int:
     return quantity
 
 
-def _refuse_bad_terms(records: NaiveRecords, order: NaiveOrder, before: NaiveOrder | None, needed: int | None) -> None:
+def _refuse_bad_terms(records: FundedRecords, order: NaiveOrder, before: NaiveOrder | None, needed: int | None) -> None:
     """`before` is the order that this one replaces. `needed` is what an order without a price costs."""
     book, price, quantity = records.book_of(order), order.price, order.quantity
     instrument, is_trading = book.instrument, book.status is TradingStatus.TRADING
@@ -184,7 +183,7 @@ def _refuse_bad_terms(records: NaiveRecords, order: NaiveOrder, before: NaiveOrd
     records.money.refuse_without_funds(order, needed, before)
 
 
-def _quantity_for(records: NaiveRecords, order: NaiveOrder, spend: int) -> int:
+def _quantity_for(records: FundedRecords, order: NaiveOrder, spend: int) -> int:
     """The largest quantity that costs at most `spend`, found by halves."""
     book = records.book_of(order)
     sellers, lot = sellers_for(book, order), book.instrument.lot_size
@@ -201,7 +200,7 @@ def _quantity_for(records: NaiveRecords, order: NaiveOrder, spend: int) -> int:
     return least * lot
 
 
-def _cost(records: NaiveRecords, order: NaiveOrder, quantity: int) -> int:
+def _cost(records: FundedRecords, order: NaiveOrder, quantity: int) -> int:
     """What a market order for this quantity would cost now, with its fee."""
     book, cost, left = records.book_of(order), 0, quantity
     for seller in sellers_for(book, order):
