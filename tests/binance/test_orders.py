@@ -185,6 +185,12 @@ async def test_what_is_refused_is_said_as_binance_says_it(alice, bob, changes, s
         assert alice.service.taken == taken
 
 
+async def test_a_node_that_may_be_behind_does_not_refuse_a_symbol_for_good(alice):
+    alice.service.stale_since = 1
+    answer = await alice.ask("POST", "order", symbol="NEW", side="BUY", type="MARKET", quantity=1)
+    assert refused(answer)[:2] == (503, -1001)
+
+
 @pytest.mark.parametrize(
     ("changes", "rule"),
     [

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from raftbook.desk.caller import Caller
-from raftbook.doors.binance.errors import INVALID_SYMBOL, MALFORMED, NOT_REQUIRED, UNREAD, BinanceError
+from raftbook.doors.binance.errors import INVALID_SYMBOL, MALFORMED, NOT_REQUIRED, UNAVAILABLE, UNREAD, BinanceError
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.node.service import NodeService
 from raftbook.server.formats.slices import Slices
@@ -90,8 +90,13 @@ class Call(NamedTuple):
         """That of the parameter `symbol`."""
         instrument = self.service.state.exchange.instruments.get(self.values["symbol"])
         if instrument is None or not is_listed(instrument):
-            raise BinanceError(INVALID_SYMBOL)
+            raise no_such_symbol(self.service.stale_since)
         return instrument
+
+
+def no_such_symbol(stale_since: int | None) -> BinanceError:
+    """Clients give up after "Invalid symbol". So a node that may be behind its cluster tells them to try again."""
+    return BinanceError(INVALID_SYMBOL if stale_since is None else UNAVAILABLE)
 
 
 def is_listed(instrument: Instrument) -> bool:

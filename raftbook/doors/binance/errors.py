@@ -59,7 +59,7 @@ NOT_LOWERED: Final = Fault(400, -2038, "Order amend (quantity increase) is not s
 NOT_CHANGED: Final = Fault(400, -2038, "The requested action would change no state; rejecting.")
 
 _BUSY: Final = Fault(429, -1003, "Too many requests queued.")
-_UNAVAILABLE: Final = Fault(503, -1001, "Internal error; unable to process your request. Please try again.")
+UNAVAILABLE: Final = Fault(503, -1001, "Internal error; unable to process your request. Please try again.")
 _UNKNOWN_OUTCOME: Final = Fault(
     503,
     -1007,
@@ -74,10 +74,10 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     # The command was not taken.
     "rate_limited": _BUSY,
     "busy": _BUSY,
-    "draining": _UNAVAILABLE,
-    "no_quorum": _UNAVAILABLE,
-    "not_caught_up": _UNAVAILABLE,
-    "storage_full": _UNAVAILABLE,
+    "draining": UNAVAILABLE,
+    "no_quorum": UNAVAILABLE,
+    "not_caught_up": UNAVAILABLE,
+    "storage_full": UNAVAILABLE,
     "key_revoked": REFUSED_KEY,
     # Perhaps the command was taken.
     "outcome_unknown": _UNKNOWN_OUTCOME,

@@ -11,8 +11,8 @@ from itertools import islice
 from typing import Any, Final, Literal
 
 from raftbook.doors.binance import shapes
-from raftbook.doors.binance.calls import TIMEOUT_S, Call, is_listed
-from raftbook.doors.binance.errors import BAD_COMBINATION, INVALID_INTERVAL, INVALID_SYMBOL, BinanceError
+from raftbook.doors.binance.calls import TIMEOUT_S, Call, is_listed, no_such_symbol
+from raftbook.doors.binance.errors import BAD_COMBINATION, INVALID_INTERVAL, BinanceError
 from raftbook.doors.binance.shapes import MILLISECOND_NS, candle_to_json, flat_candle
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.engine.state.order_book import BookSide, OrderBook
@@ -77,7 +77,7 @@ def named_instruments(call: Call) -> list[Instrument]:
         return [instrument for instrument in known.values() if is_listed(instrument)]
     found = [known[symbol] for symbol in symbols if symbol in known and is_listed(known[symbol])]
     if len(found) != len(symbols):
-        raise BinanceError(INVALID_SYMBOL)
+        raise no_such_symbol(call.service.stale_since)
     return found
 
 
