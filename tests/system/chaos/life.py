@@ -83,7 +83,7 @@ async def _live(
         chaos = Chaos(cluster, observer, capabilities, outcome)
         try:
             async with clients.trading():
-                await clients.progress()
+                await clients.progress(100)
                 began = time.monotonic()
                 async with chaos.minding_nodes(), watching(cluster, clients, observer):
                     async with asyncio.TaskGroup() as tasks:
