@@ -32,7 +32,6 @@ COMPILED: Final = (
     "raftbook/state_machine.py",
     "raftbook/intake.py",
     "raftbook/history/selection.py",
-    "raftbook/market_data/symbol_base.py",
     # An order's way in and its report's way out.
     "raftbook/json_format/commands.py",
     "raftbook/json_format/fields.py",

@@ -30,7 +30,7 @@ PURE = {
     "raftbook.vocabulary": ("cbor2", "librt", "msgspec", "mypy_extensions"),
     ENGINE: ("librt", "mypy_extensions", "sortedcontainers"),
     "raftbook.intake": (),
-    "raftbook.market_data": ("librt", "msgspec", "sortedcontainers"),
+    "raftbook.market_data": ("sortedcontainers",),
     "raftbook.json_format": ("librt", "msgspec", "mypy_extensions"),
     "raftbook.order_files": ("msgspec", "python_calamine", "xlrd"),
     "raftbook.state_machine": ("librt",),

@@ -20,9 +20,7 @@ ONE_OF_A_KIND = {
     "ExchangeDecimals",  # as is this;
     "_EveryTagRefused",  # one in a process;
     "_Months",  # as is this;
-    "_InPieces",  # one while a snapshot is read;
-    "SymbolFeed",  # one for each symbol,
-    "SymbolFold",  # as is this.
+    "_InPieces",  # one while a snapshot is read.
 }
 
 

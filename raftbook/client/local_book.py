@@ -1,6 +1,6 @@
 """An order book built from the messages of a feed, and one that keeps itself up to date.
 
-At the same sequence, it equals the node's book: both use the books of market_data.
+At the same sequence, it equals the node's book.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from raftbook.engine.state.order import Order, PriceLevel
+    from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.refused_orders import RefusedOrder
     from raftbook.engine.state.registry import OrderRegistry
@@ -302,13 +302,15 @@ def _restore_book(
     if book.phase == AUCTION:
         state.journal.auctions[symbol] = book
         book.indicated_sequence = book.sequence
-    return _restore_waiting(book, read_orders, row)
+    book.recorder.is_on = False  # No entry adds these orders.
+    waiting = _restore_waiting(book, read_orders, row)
+    book.recorder.is_on = True
+    return waiting
 
 
 def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order]], row: BookRow) -> list[Order]:
     waiting: list[Order] = []
     for side, orders in ((book.bids, row.bids), (book.asks, row.asks)):
-        level: PriceLevel | None = None
         for order in read_orders(orders):
             let_others_run()
             if order.status != OPEN or order.hidden_quantity >= order.leaves_quantity:
@@ -316,12 +318,8 @@ def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order
             price = order.price
             if price == NONE:
                 side.unpriced.append(order)
-            elif level is not None and level.price == price:
-                # Nearly all: they come price by price.
-                level.append(order)
             else:
                 side.add_at(price, order)
-                level = order.level
             if order.time_in_force == IOC and price != NONE:
                 book.until_uncross[order.order_id] = order
             waiting.append(order)

@@ -4,7 +4,8 @@
                             executions of each entry, by index
 
     feed.py        the latest entries and all symbols, bounded together
-    symbol_feed.py what is remembered of one symbol, folded when somebody asks
+    symbol_feed.py what is remembered of one symbol
+    netting.py     makes an update from the changes that the engine's book recorded
     channels.py    book, l3, trades, orders, balances: a snapshot, and what follows a position
     merging.py     several updates of one symbol in one
     accounts.py    which events concern an account, and how it may see them

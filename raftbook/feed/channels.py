@@ -31,9 +31,7 @@ from raftbook.json_format.market import (
     trade_update_to_json,
     trades_snapshot_to_json,
 )
-from raftbook.market_data import SymbolMarket
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import Side
 
 Message = Json
 """One message to a subscriber."""
@@ -76,8 +74,14 @@ class MarketChannel(NamedTuple):
         if self.name == TRADES:
             trades = feed.latest_trades(self.symbol, TRADES_IN_SNAPSHOT)
             return Snapshot(trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed)))
-        market = feed.market(self.symbol)
-        return _level3_snapshot(market) if self.name == LEVEL3 else Snapshot(book_snapshot_to_json(market))
+        book, log_time = feed.exchange.books[self.symbol], feed.log_time(self.symbol)
+        assert book.sequence == self.head(feed), "the feed has all that the exchange has applied"
+        if self.name == BOOK:
+            return Snapshot(book_snapshot_to_json(book, *log_time))
+        to_json = partial(level3_order_to_json, instrument=book.instrument)
+        sides = {"bids": book.bids, "asks": book.asks}
+        lists = {name: LongList(side.shown_orders(), to_json) for name, side in sides.items()}
+        return Snapshot(level3_snapshot_to_json(book, *log_time), lists)
 
     def instrument(self, feed: Feed) -> Instrument:
         return feed.exchange.instruments[self.symbol]
@@ -86,7 +90,7 @@ class MarketChannel(NamedTuple):
         """The messages of one entry's update: one for each event, or for each trade in the channel `trades`."""
         update = held.update
         if self.name == TRADES:
-            previous_trade_id = held.previous_trade_id
+            previous_trade_id = held.previous_trade_id if update.trades else None
             for trade in update.trades:
                 yield trade_update_to_json(trade, instrument, previous_trade_id)
                 previous_trade_id = trade.trade_id
@@ -115,14 +119,6 @@ _UPDATE_TO_JSON: Final[Mapping[str, Callable[..., Message]]] = {
     BOOK: book_update_to_json,
     LEVEL3: level3_update_to_json,
 }
-
-
-def _level3_snapshot(market: SymbolMarket) -> Snapshot:
-    to_json = partial(level3_order_to_json, instrument=market.instrument)
-    sides = {"bids": Side.BUY, "asks": Side.SELL}
-    lists = {name: LongList(market.level3.copied_orders(side), to_json) for name, side in sides.items()}
-    return Snapshot(level3_snapshot_to_json(market), lists)
-
 
 MARKET_CHANNELS: Final = (BOOK, LEVEL3, TRADES)
 

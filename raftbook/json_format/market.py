@@ -10,15 +10,18 @@ Market data has no accounts and no client order ids.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from raftbook.json_format.numbers import decimal_text
 from raftbook.json_format.views import Json, indication_to_json, instrument_to_json, levels_to_json
-from raftbook.market_data import MarketUpdate, SymbolMarket
+from raftbook.market_data import MarketUpdate
 from raftbook.market_data.candles import Candle
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side, TradingStatus
+
+if TYPE_CHECKING:
+    from raftbook.engine.state.order_book import OrderBook
 
 BOOK: Final = "book"
 LEVEL3: Final = "l3"
@@ -29,33 +32,36 @@ BALANCES: Final = "balances"
 _BUY: Final = Side.BUY
 
 
-def book_snapshot_to_json(market: SymbolMarket) -> Json:
-    """Level 2: every price level with its displayed quantity, best first. O(levels)."""
-    sides = (levels_to_json(side, market.instrument) for side in (market.level2.bids, market.level2.asks))
-    return _snapshot_to_json(BOOK, market, *sides)
+def book_snapshot_to_json(book: OrderBook, log_index: int, timestamp: int) -> Json:
+    """Level 2: every price level with its displayed quantity, best first. O(levels).
+
+    `log_index` and `timestamp` are those of the book's last event.
+    """
+    bids, asks = (levels_to_json(side.depth(), book.instrument) for side in (book.bids, book.asks))
+    return _snapshot_to_json(BOOK, book, log_index, timestamp) | {"bids": bids, "asks": asks}
 
 
-def level3_snapshot_to_json(market: SymbolMarket) -> Json:
+def level3_snapshot_to_json(book: OrderBook, log_index: int, timestamp: int) -> Json:
     """Level 3 with empty `bids` and `asks`. The caller adds the orders, with `level3_order_to_json`."""
-    return _snapshot_to_json(LEVEL3, market, [], [])
+    return _snapshot_to_json(LEVEL3, book, log_index, timestamp)
 
 
-def _snapshot_to_json(channel: str, market: SymbolMarket, bids: list[list[str]], asks: list[list[str]]) -> Json:
+def _snapshot_to_json(channel: str, book: OrderBook, log_index: int, timestamp: int) -> Json:
     json: Json = {
         "channel": channel,
         "type": "snapshot",
-        "symbol": market.symbol,
-        "sequence": market.sequence,
-        "log_index": market.log_index,
-        "timestamp": market.timestamp,
-        "status": market.status.label,
-        "bids": bids,
-        "asks": asks,
+        "symbol": book.symbol,
+        "sequence": book.sequence,
+        "log_index": log_index,
+        "timestamp": timestamp,
+        "status": book.status.label,
+        "bids": [],
+        "asks": [],
     }
-    if market.last_price is not None:
-        json["last_price"] = decimal_text(market.last_price, market.instrument.price_decimals)
-    if market.status is TradingStatus.AUCTION:
-        json["indication"] = indication_to_json(market.indication, market.instrument)
+    if book.last_price is not None:
+        json["last_price"] = decimal_text(book.last_price, book.instrument.price_decimals)
+    if book.status is TradingStatus.AUCTION:
+        json["indication"] = indication_to_json(book.indication, book.instrument)
     return json
 
 

@@ -1,7 +1,6 @@
 """Level 3: every order of a book, in price-time priority.
 
-It is built from OrderChange, which has only what the market may see, so a node and its clients run the same code. Only
-order_fold.py knows what an order hides.
+It is built from OrderChange, which has only what the market may see.
 
 The queue at a price is a dict by order id. A dict keeps its keys in the order in which they came, also when a value
 changes, and to remove any key costs O(1). To take the first key again and again would be slow, but nobody does.

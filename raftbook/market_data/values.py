@@ -76,6 +76,8 @@ class MarketUpdate(NamedTuple):
     `orders` and `levels` are net changes, without orders that came and were filled at once, and without levels that are
     as they were before. Applied in this order, they turn the old book into the new one. The fields from `levels` on are
     empty or None if nothing changed. `log_index` and `timestamp` are the last event's.
+
+    A node leaves `top` and `unpriced` empty, since no channel has them.
     """
 
     symbol: str

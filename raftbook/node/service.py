@@ -562,7 +562,7 @@ class NodeService:
         self.history.applied(index)
 
     def decoded(self, state: StateMachine) -> None:
-        self._feed_keeper.decoded(state)
+        """Nothing needs to be prepared."""
 
     def restored(self, watermarks: Mapping[str, int]) -> None:
         self._publisher.restored(watermarks)

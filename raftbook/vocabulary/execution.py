@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, final
 
-from librt.strings import read_i64_le
+from librt.strings import BytesWriter, read_i64_le, write_i64_le
 from mypy_extensions import mypyc_attr
 
 from raftbook.vocabulary.codes import NONE
@@ -22,7 +23,8 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
-    from raftbook.vocabulary.events import Event, OrderState
+    from raftbook.vocabulary.events import Event, Indication, OrderState
+    from raftbook.vocabulary.records import Instrument
 
 
 _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "order", "events")
@@ -31,17 +33,77 @@ APART: Final = -2
 """An order at the place `APART - n` begins at byte n of `EntryResult.orders`."""
 _MARK_BYTES: Final = 24
 
+QUEUE_CHANGE: Final = Struct("<6q")
+"""One change of the queue at a price. Its six integers are:
+
+1. the id of the order;
+2. the rank of the price: the price of an ask, or minus the price of a bid;
+3. what the order shows afterwards, NONE if it has left the queue;
+4. by how much that changed, which is above zero only if the order has joined the back of the queue;
+5. what all orders of the queue show afterwards;
+6. how many they are.
+"""
+_ROOM_KEPT_BYTES: Final = 1 << 14
+
+
+@final
+class ChangeRecorder:
+    """Collects the changes of one book's queues during an entry, while it `is_on`."""
+
+    __slots__ = ("_out", "is_on")
+
+    def __init__(self, *, is_on: bool) -> None:
+        self.is_on = is_on
+        self._out = BytesWriter()
+
+    def record(self, order_id: i64, rank: i64, shown: i64, change: i64, quantity: i64, order_count: i64) -> None:
+        """Add a QUEUE_CHANGE."""
+        out = self._out
+        write_i64_le(out, order_id)
+        write_i64_le(out, rank)
+        write_i64_le(out, shown)
+        write_i64_le(out, change)
+        write_i64_le(out, quantity)
+        write_i64_le(out, order_count)
+
+    def take(self) -> bytes:
+        """All changes since the last call."""
+        changes = self._out.getvalue()
+        if len(changes) > _ROOM_KEPT_BYTES:
+            self._out = BytesWriter()  # A writer never shrinks, and each book has one.
+        else:
+            self._out.truncate(0)
+        return changes
+
 
 @final
 class Touched:
-    """A symbol to which events of an entry belong, and the sequences of the first and the last of them."""
+    """What an entry did to one symbol, whose events in it are `first_sequence` to `last_sequence`.
 
-    __slots__ = ("first_sequence", "last_sequence", "symbol")
+    `instrument`, `phase` (the number of the trading status) and `indication` are those after the entry. `changes` has a
+    QUEUE_CHANGE for each change of the book. `trades` are the entry's trades, as events have them. The digest covers
+    none of this, since all of it follows from the events.
+    """
 
-    def __init__(self, symbol: str, first_sequence: i64, last_sequence: i64) -> None:
+    __slots__ = ("changes", "first_sequence", "indication", "instrument", "last_sequence", "phase", "symbol", "trades")
+
+    def __init__(
+        self,
+        symbol: str,
+        first_sequence: i64,
+        last_sequence: i64,
+        instrument: Instrument,
+        phase: i64,
+        indication: Indication,
+    ) -> None:
         self.symbol = symbol
         self.first_sequence = first_sequence
         self.last_sequence = last_sequence
+        self.instrument = instrument
+        self.phase = phase
+        self.indication = indication
+        self.changes = b""
+        self.trades: list[bytes] = []
 
 
 @final

@@ -291,7 +291,8 @@ async def test_tickers_come_each_second(direct, url):
 # --- Connections ------------------------------------------------------------------------------------------------------
 
 
-async def test_a_client_that_leaves_leaves_nothing_behind(gateway, direct_service, url):
+async def test_a_client_that_leaves_leaves_nothing_behind(gateway, url):
+    figures = gateway.state.stream.delivery.figures
     names = ["trade", "depth", "depth5", "bookTicker", "kline_1m", "ticker"]
     gc.collect()
     gc.disable()  # A node's garbage collector finds no cycles.
@@ -301,15 +302,14 @@ async def test_a_client_that_leaves_leaves_nothing_behind(gateway, direct_servic
             await reader.ask("SUBSCRIBE", *(f"spot@{name}" for name in names))
             for _ in range(5):
                 await reader.hear()
-            assert direct_service.feed._listeners["SPOT"] == 2
+            assert figures.subscriptions == len(names)
         async with asyncio.timeout(PATIENCE_S):
-            while direct_service.feed._listeners:  # noqa: ASYNC110 (nobody tells)
+            while figures.subscriptions:  # noqa: ASYNC110 (nobody tells)
                 await asyncio.sleep(0.002)
         await asyncio.sleep(0.01)
         assert not [found for found in gc.get_objects() if isinstance(found, Stream | NodeWebSocketProtocol)]
     finally:
         gc.enable()
-    assert gateway.state.stream.delivery.figures.subscriptions == 0
 
 
 async def test_the_last_event_before_a_node_leaves_says_so():

@@ -8,35 +8,23 @@ import pytest
 
 from raftbook.client import Level, LocalBook
 from raftbook.errors import SequenceGapError
+from raftbook.feed import Feed, market_channel
 from raftbook.json_format import command_from_fields
-from raftbook.json_format.market import (
-    book_snapshot_to_json,
-    book_update_to_json,
-    level3_order_to_json,
-    level3_snapshot_to_json,
-    level3_update_to_json,
-)
+from raftbook.json_format.market import book_update_to_json, level3_update_to_json
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import SetStatus
-from raftbook.vocabulary.types import Side, TradingStatus
-from tests.market_data.following import Folds
+from raftbook.vocabulary.types import TradingStatus
 from tests.support.sample_orders import ACME
 
 
-def whole_level3_snapshot(market):
-    orders = {
-        name: [level3_order_to_json(order, market.instrument) for order in market.level3.copied_orders(side)]
-        for name, side in (("bids", Side.BUY), ("asks", Side.SELL))
-    }
-    return level3_snapshot_to_json(market) | orders
+def snapshot_of(feed, channel):
+    message, lists = market_channel(channel, "ACME").snapshot(feed)
+    return message | {name: list(map(to_json, values)) for name, (values, to_json) in lists.items()}
 
 
-FORMS = {
-    "book": (book_snapshot_to_json, book_update_to_json),
-    "l3": (whole_level3_snapshot, level3_update_to_json),
-}
+UPDATE_TO_JSON = {"book": book_update_to_json, "l3": level3_update_to_json}
 
 
 def commands(seed, count):
@@ -48,38 +36,40 @@ def commands(seed, count):
 
 
 def markets(seed, count):
-    """(market, update) after every entry; a few commands make one entry."""
-    state, folds = StateMachine(), Folds()
+    """(feed, update) after every entry; a few commands make one entry."""
+    state = StateMachine()
+    feed = Feed(state.exchange, 0, events_kept=1)
     flow = commands(seed, count)
     sequence = 1
     for index, first in enumerate(range(0, len(flow), 3), 1):
         run = RawRun("n1.1", sequence, tuple(encode_command(command) for command in flow[first : first + 3]))
         sequence += len(run.raw_commands)
-        for update in folds.apply(state.apply(index, encode_entry(index * 10**6, [run]))):
-            yield folds["ACME"].market, update
+        before = feed.sequence("ACME")
+        feed.apply(state.apply(index, encode_entry(index * 10**6, [run])))
+        for held in feed.updates_after("ACME", before):
+            yield feed, held.update
 
 
-@pytest.mark.parametrize("channel", FORMS)
+@pytest.mark.parametrize("channel", UPDATE_TO_JSON)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_it_equals_the_market_after_every_entry(channel, seed):
-    to_snapshot, to_update = FORMS[channel]
     book = None
     statuses = set()
-    for number, (market, update) in enumerate(markets(seed, 400)):
+    for number, (feed, update) in enumerate(markets(seed, 400)):
         if book is None or number % 90 == 0:
             book = LocalBook("ACME")
-            book.apply(to_snapshot(market))
+            book.apply(snapshot_of(feed, channel))
         else:
-            book.apply(to_update(update, market.instrument, update.first_sequence))
-        levels = book_snapshot_to_json(market)
+            book.apply(UPDATE_TO_JSON[channel](update, feed.exchange.instruments["ACME"], update.first_sequence))
+        levels = snapshot_of(feed, "book")
         assert [list(level) for level in book.bids] == levels["bids"]
         assert [list(level) for level in book.asks] == levels["asks"]
         assert book.top.bid == (book.bids[0] if book.bids else None)
-        assert (book.sequence, book.log_index, book.status) == (market.sequence, market.log_index, levels["status"])
+        assert (book.sequence, book.log_index, book.status) == (update.sequence, update.log_index, levels["status"])
         assert book.last_price == levels.get("last_price")
         assert book.indication == levels.get("indication")
         if channel == "l3":
-            orders = whole_level3_snapshot(market)
+            orders = snapshot_of(feed, "l3")
             assert (book.orders("buy"), book.orders("sell")) == (orders["bids"], orders["asks"])
             assert book.orders("buy", 2) == orders["bids"][:2]
         statuses.add(book.status)

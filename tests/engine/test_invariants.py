@@ -49,7 +49,7 @@ class TestCheck:
             ("best_bid.head.price = 99", "waits at its own price"),
             ("best_bid.price = 99", "the rank is the signed price"),
             ("book.bids.best = None", "the best level is the first"),
-            ("book.bids.add_level(PriceLevel(98, -98))", "no empty level remains"),
+            ("book.bids.add_level(PriceLevel(98, -98, book.recorder))", "no empty level remains"),
             ("book.bids.ranks.add(-97)", "the ranks are those of the levels"),
             ("book.bids.ranks.remove(best_bid.rank)", "the ranks are those of the levels"),
             ("book.bids.remove(best_bid.head)", "a live order waits somewhere"),

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.desk.feeds import delivery as stream_delivery
 from raftbook.engine import Entry, Run
-from raftbook.feed.symbol_feed import WAITING_EVENTS, SymbolFeed
+from raftbook.feed import symbol_feed
 from raftbook.json_format import command_from_fields
 from raftbook.state_machine import StateMachine
 from tests.support.direct_service import START_TIME
@@ -217,15 +217,16 @@ async def test_more_accounts_to_cancel_for_than_a_connection_may_have():
 
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_who_resumes_far_behind_where_nobody_listened_is_told_all_of_it_by_and_by(market, monkeypatch, leaves):
-    folded, fold_after = [], SymbolFeed.fold_after
+    steps, make_updates_after = [], symbol_feed.SymbolFeed.make_updates_after
 
-    def fold_one(symbol_feed: SymbolFeed, sequence: int) -> bool:
-        folded.append(sequence)
-        return fold_after(symbol_feed, sequence, most=1)
+    def step(feed, sequence: int) -> bool:
+        steps.append(make_updates_after(feed, sequence))
+        return steps[-1]
 
-    monkeypatch.setattr(SymbolFeed, "fold_after", fold_one)
-    for first in range(0, 2 * WAITING_EVENTS, 100):
-        await market.enter(*(order(f"f{number}", time_in_force="ioc") for number in range(first, first + 100)))
+    monkeypatch.setattr(symbol_feed.SymbolFeed, "make_updates_after", step)
+    monkeypatch.setattr(symbol_feed, "EVENTS_A_STEP", 1)
+    for first in range(0, 50, 10):
+        await market.enter(*(order(f"f{number}", time_in_force="ioc") for number in range(first, first + 10)))
     async with open_stream(market.url) as client:
         await client.say("subscribe", **SUBSCRIPTION, from_sequence=10)
         if leaves:
@@ -237,4 +238,4 @@ async def test_who_resumes_far_behind_where_nobody_listened_is_told_all_of_it_by
             update = await client.hear()
             assert update.get("first_sequence", update["sequence"]) == last + 1
             last = update["sequence"]
-    assert len(folded) > 2
+    assert steps.count(False) > 2

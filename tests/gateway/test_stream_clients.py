@@ -14,7 +14,7 @@ from websockets.server import ServerProtocol
 from raftbook.server import websocket_protocol
 from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.support.feed_followers import BookFollower
-from tests.support.sample_orders import order, sell
+from tests.support.sample_orders import order
 from tests.support.stream_client import open_deaf_stream, open_stream
 from tests.support.stream_market import open_stream_market
 
@@ -128,17 +128,3 @@ async def test_a_client_that_is_cut_off_leaves_nothing_behind(market):
             await asyncio.sleep(0.002)
     assert market.stream.delivery.figures.subscriptions == 0
     assert json.loads((await market.http.get("/v1/book/ACME")).text)["bids"] == []
-
-
-async def test_a_market_is_followed_as_long_as_somebody_is_subscribed_to_it(market, client):
-    symbol_feed = market.service.feed._symbols["ACME"]
-    symbol_feed.due = market.service.feed._waiting_events = 4
-    await client.ask("subscribe", **SUBSCRIPTION)
-    for number in range(8):
-        await market.enter(order(f"a{number}"))
-        assert (await client.hear())["sequence"] == number + 2
-        assert symbol_feed.is_followed
-    await client.ask("unsubscribe", **SUBSCRIPTION)
-    for number in range(8):
-        await market.enter(sell(f"s{number}"))
-    assert not symbol_feed.is_followed

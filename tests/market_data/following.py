@@ -1,100 +1,73 @@
-"""Market data that follows an exchange, held against it after every entry, and against plain recounts of it."""
+"""A subscriber that follows the feed of an exchange, and is compared with the exchange's book after every entry."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from itertools import groupby
 
-from raftbook.engine import Entry, Exchange, Execution, Side, Trade
-from raftbook.market_data import Level2Book, Level3Book, SymbolMarket
-from raftbook.market_data.symbol_base import SymbolBase, base_of, fold_from
-from raftbook.market_data.symbol_fold import SymbolFold, events_by_symbol
-from raftbook.market_data.values import (
-    LevelChange,
-    MarketUpdate,
-    OrderChange,
-    PriceLevel,
-    RestingOrder,
-    TopOfBook,
-    UnpricedInterest,
-)
+from raftbook.engine import Entry, Exchange, Side, Trade
+from raftbook.feed import Feed
+from raftbook.market_data import Level2Book, SymbolMarket
+from raftbook.market_data.values import LevelChange, MarketUpdate, PriceLevel, RestingOrder, TopOfBook
 from tests.engine import scripting
 
 
-class Folds(dict[str, SymbolFold]):
-    """One for each symbol of an exchange, from its first event or from its present book on."""
+class Subscriber:
+    """Keeps a market for each symbol: from the exchange's present book on, by the updates of its feed alone."""
 
-    def __init__(self, folds=()) -> None:
-        super().__init__(folds)
-        self.trades = defaultdict(list)
+    def __init__(self, exchange: Exchange) -> None:
+        self.exchange = exchange
+        self.feed = Feed(exchange, exchange.log_index, events_kept=1)
+        self.markets = {symbol: market_of(book) for symbol, book in exchange.books.items()}
 
-    @classmethod
-    def of_exchange(cls, exchange: Exchange) -> Folds:
-        bases = {symbol: base_of(book, exchange.log_index, exchange.time) for symbol, book in exchange.books.items()}
-        return cls({symbol: fold_from(base) for symbol, base in bases.items()})
-
-    def apply(self, executions: list[Execution]) -> list[MarketUpdate]:
-        """An update for each symbol that had events."""
+    def follow(self, result) -> list[MarketUpdate]:
+        """`result` is that of the exchange's last entry. Returns an update for each symbol that had events."""
+        self.feed.apply(result)
         updates = []
-        for symbol, events in events_by_symbol(event for one in executions for event in one.events).items():
-            if symbol not in self:
-                self[symbol] = fold_from(SymbolBase(events[0].instrument))
-            for event in events:
-                self[symbol].fold(event)
-            updates.append(self[symbol].take_update())
-            self.trades[symbol] += updates[-1].trades
+        for touched in result.touched:
+            [held] = self.feed.updates_after(touched.symbol, touched.first_sequence - 1)
+            update = held.update
+            if update.symbol not in self.markets:
+                self.markets[update.symbol] = SymbolMarket(update.instrument)
+            market = self.markets[update.symbol]
+            assert sorted(market.level3.apply(update.orders)) == sorted(update.levels)
+            market.advance(update)
+            updates.append(update)
         return updates
 
 
-class Follower:
-    """The folds of a node, and two clients per symbol: one that has every order, and one that only has level 2."""
+def market_of(book) -> SymbolMarket:
+    market = SymbolMarket(
+        book.instrument, book.status, book.sequence, last_price=book.last_price, indication=book.indication
+    )
+    queues = defaultdict(dict)
+    for side in Side:
+        for order_id, price, quantity in book.side_of(side).shown_orders():
+            queues[side, price][order_id] = quantity
+    market.level3.fill(queues)
+    return market
 
-    def __init__(self, exchange: Exchange, folds: Folds):
-        self.exchange = exchange
-        self.folds = folds
-        self.trades: list[Trade] = []
-        self.clients: dict[str, Level3Book] = {}
-        self.depths: dict[str, Level2Book] = {}
-        self.levels = {symbol: levels_of(exchange, symbol) for symbol in exchange.books}
-        self.shown = {symbol: shown_orders(exchange, symbol) for symbol in exchange.books}
-        for symbol in folds:
-            self._subscribe(symbol)
+
+class Follower(Subscriber):
+    """Checks each update, and everything after it. `depths` are the books of a subscriber that has only level 2."""
+
+    def __init__(self, exchange: Exchange):
+        super().__init__(exchange)
+        self.depths: dict[str, Level2Book] = defaultdict(Level2Book)
+        self.levels = defaultdict(lambda: ({}, {}))
+        self.shown = defaultdict(dict)
+        for symbol in exchange.books:
+            self.levels[symbol] = levels_of(exchange, symbol)
+            self.shown[symbol] = shown_orders(exchange, symbol)
+            for side, levels in zip(Side, self.levels[symbol], strict=True):
+                self.depths[symbol].apply(LevelChange(side, *level) for level in levels.values())
         self.check()
 
-    def _subscribe(self, symbol: str) -> None:
-        market = self.folds[symbol].market
-        client = self.clients[symbol] = Level3Book()
-        client.apply(
-            OrderChange(order_id, side, price, quantity, to_back=True)
-            for side in Side
-            for order_id, price, quantity in market.level3.orders(side)
-        )
-        depth = self.depths[symbol] = Level2Book()
-        depth.apply(
-            LevelChange(side, *level)
-            for side, levels in zip(Side, market.level2.depth(), strict=True)
-            for level in levels
-        )
-
-    def apply(self, entry: Entry) -> list[MarketUpdate]:
-        return self.follow(self.exchange.apply(self.exchange.log_index + 1, entry))
-
-    def follow(self, executions: list[Execution]) -> list[MarketUpdate]:
-        """The executions of the entry that the exchange has just applied."""
-        updates = self.folds.apply(executions)
-        events = [event for execution in executions for event in execution.events]
-        self.trades += [event for event in events if isinstance(event, Trade)]
-        assert_covers(updates, events)
+    def follow(self, result) -> list[MarketUpdate]:
+        updates = super().follow(result)
+        assert_covers(updates, [event for execution in result for event in execution.events])
         for update in updates:
-            symbol = update.symbol
-            if symbol not in self.clients:
-                # A client hears of a new instrument and starts from what the node has by then.
-                self._subscribe(symbol)
-                self.levels[symbol] = ({}, {})
-                self.shown[symbol] = {}
-            else:
-                assert self.clients[symbol].apply(update.orders) == update.levels
-                self.depths[symbol].apply(update.levels)
+            self.depths[update.symbol].apply(update.levels)
             self._check_changed_levels(update)
             self._check_changed_orders(update)
         self.check()
@@ -112,8 +85,6 @@ class Follower:
         }
         assert len(update.levels) == len(differing)
         assert set(update.levels) == differing
-        top_before, top_now = (top_of(*levels) for levels in (before, now))
-        assert update.top == (None if top_before == top_now else top_now)
 
     def _check_changed_orders(self, update: MarketUpdate) -> None:
         """Every order at most once, none that is as it was, and none that came and went."""
@@ -132,19 +103,12 @@ class Follower:
 
     def check(self) -> None:
         """Everything, of every symbol."""
-        assert list(self.folds) == list(self.exchange.books)
-        for symbol in self.exchange.books:
-            market, client = self.folds[symbol].market, self.clients[symbol]
+        assert list(self.markets) == list(self.exchange.books)
+        for symbol, market in self.markets.items():
             assert_equal_market(market, self.exchange)
-            assert [[*client.orders(side)] for side in Side] == [[*market.level3.orders(side)] for side in Side]
             assert self.depths[symbol].depth() == market.level2.depth()
             assert self.depths[symbol].top == market.top
-
-    def check_history(self) -> None:
-        """The updates had all trades that were followed."""
-        for symbol in self.folds:
-            trades = [trade for trade in self.trades if trade.symbol == symbol]
-            assert self.folds.trades[symbol] == trades
+            assert self.feed.resting_order_count(symbol) == len(market.level3)
 
 
 class FollowedSession(scripting.Session):
@@ -152,15 +116,15 @@ class FollowedSession(scripting.Session):
 
     def __init__(self):
         super().__init__()
-        self.follower = Follower(self.exchange, Folds())
+        self.follower = Follower(self.exchange)
         self.updates: list[MarketUpdate] = []
 
-    def apply(self, commands):
-        known = len(self.executions)
-        answers = super().apply(commands)
-        self.follower.exchange = self.exchange
-        self.updates = self.follower.follow(self.executions[known:])
-        return answers
+    def apply_entry(self, log_index: int, entry: Entry):
+        if self.follower.exchange is not self.exchange:
+            self.follower = Follower(self.exchange)  # The script has restored a snapshot.
+        result = self.exchange.execute_entry(log_index, entry)
+        self.updates = self.follower.follow(result)
+        return list(result)
 
     def run_lines(self, lines: str) -> MarketUpdate | None:
         """Lines of a script, each an entry of its own; the last one's update, None where it made none."""
@@ -171,8 +135,8 @@ class FollowedSession(scripting.Session):
 
     @property
     def market(self) -> SymbolMarket:
-        [fold] = self.follower.folds.values()
-        return fold.market
+        [market] = self.follower.markets.values()
+        return market
 
 
 def assert_equal_market(market: SymbolMarket, exchange: Exchange) -> None:
@@ -186,9 +150,7 @@ def assert_equal_market(market: SymbolMarket, exchange: Exchange) -> None:
     levels = levels_of(exchange, symbol)
     assert market.level2.depth() == tuple(list(side.values()) for side in levels)
     assert market.top == top_of(*levels)
-    assert market.unpriced == UnpricedInterest(
-        *(value for side in Side for value in unpriced_of(exchange, symbol, side))
-    )
+    assert [market.level3.copied_orders(side) for side in Side] == [book.side_of(side).shown_orders() for side in Side]
     assert (market.instrument, market.status) == (book.instrument, book.status)
     assert (market.sequence, market.last_price) == (book.sequence, book.last_price)
     assert market.indication == exchange.indication(symbol)
@@ -216,13 +178,6 @@ def levels_of(exchange: Exchange, symbol: str) -> tuple[dict[int, PriceLevel], d
 
 def top_of(bids: dict[int, PriceLevel], asks: dict[int, PriceLevel]) -> TopOfBook:
     return TopOfBook(next(iter(bids.values()), None), next(iter(asks.values()), None))
-
-
-def unpriced_of(exchange: Exchange, symbol: str, side: Side) -> tuple[int, int]:
-    """How many, and how much: of open orders without a price, which can only be waiting for an uncross."""
-    orders = [order for order in exchange.orders(symbol=symbol, side=side) if order.status.label == "open"]
-    leaves = [order.leaves_quantity for order in orders if order.price is None]
-    return len(leaves), sum(leaves)
 
 
 def assert_covers(updates: list[MarketUpdate], events) -> None:

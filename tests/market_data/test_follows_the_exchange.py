@@ -1,4 +1,4 @@
-"""Folded from events alone, the book is the engine's after every entry, wherever the fold begins."""
+"""A book that is kept from the feed is the engine's after every entry, wherever the feed begins."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftbook.engine import Entry, EventKind, Exchange, Reason, Run
 from raftbook.simulation.workload import OrderFlow
 from tests.engine import scripting
 from tests.engine.dense_flow import DenseFlow
-from tests.market_data.following import Folds, FollowedSession, Follower
+from tests.market_data.following import FollowedSession, Follower
 from tests.tiers import seeds
 
 SCRIPTS = sorted((Path(scripting.__file__).parent / "scripts").glob("*.txt"))
@@ -31,19 +31,17 @@ def test_every_script_of_the_engine(path: Path, monkeypatch: pytest.MonkeyPatch)
 
 def live(entries, exchange: Exchange, numbers: Random, begins_again_share: float = 0.01) -> Counter[object]:
     """Follow all entries; now and then somebody takes over who has not seen what led there. Counts what was seen."""
-    follower = Follower(exchange, Folds())
+    follower = Follower(exchange)
     seen: Counter[object] = Counter()
     for entry in entries:
-        executions = exchange.apply(exchange.log_index + 1, entry)
+        executions = exchange.execute_entry(exchange.log_index + 1, entry)
         updates = follower.follow(executions)
         seen.update(name for update in updates for name, value in update._asdict().items() if value)
         for execution in executions:
             seen.update((event.kind, getattr(event, "reason", None)) for event in execution.events)
         if numbers.random() < begins_again_share:
-            follower.check_history()
-            follower = Follower(exchange, Folds.of_exchange(exchange))
+            follower = Follower(exchange)
             seen["begun again"] += 1
-    follower.check_history()
     return seen
 
 
@@ -66,11 +64,11 @@ def dense_life(seed: int) -> Counter[object]:
 
 
 @pytest.mark.campaign
-def test_dense_flow_of_every_kind_of_order_goes_wherever_a_fold_could_go_wrong():
+def test_dense_flow_of_every_kind_of_order_goes_wherever_a_feed_could_go_wrong():
     seen = sum(map(dense_life, range(DENSE_LIVES)), start=Counter())
     needed = [
         "begun again",
-        *("orders", "levels", "trades", "top", "instrument", "status", "indication", "unpriced"),
+        *("orders", "levels", "trades", "instrument", "status", "indication"),
         (EventKind.ORDER_RESTATED, Reason.ICEBERG_REFRESH),
         (EventKind.ORDER_RESTATED, Reason.SELF_TRADE),
         *((EventKind.ORDER_CANCELED, reason) for reason in (Reason.EXPIRED, Reason.SELF_TRADE, Reason.NO_LIQUIDITY)),

@@ -5,14 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.engine import Side, TradingStatus
-from raftbook.market_data.values import (
-    NO_UNPRICED_INTEREST,
-    LevelChange,
-    OrderChange,
-    PriceLevel,
-    TopOfBook,
-    UnpricedInterest,
-)
+from raftbook.market_data.values import LevelChange, OrderChange, PriceLevel, TopOfBook
 from raftbook.vocabulary.events import NO_INDICATION, Indication
 from tests.market_data.following import FollowedSession
 
@@ -43,7 +36,7 @@ def test_an_accepted_order_joins_the_back_of_its_price(session):
     assert bids(session) == [(1, 10, 5), (2, 10, 7)]
     assert update.orders == (OrderChange(2, BUY, 10, 7, to_back=True),)
     assert update.levels == (LevelChange(BUY, 10, 12, 2),)
-    assert update.top == TopOfBook(PriceLevel(10, 12, 2), None)
+    assert session.market.top == TopOfBook(PriceLevel(10, 12, 2), None)
 
 
 def test_better_prices_come_first_on_both_sides(session):
@@ -73,7 +66,7 @@ def test_the_last_order_takes_its_level_with_it(session):
     session.run_lines("a buy 1 ACME @ 10 id=1")
     update = session.run_lines("a cancel 1")
     assert update.levels == (LevelChange(BUY, 10, 0, 0),)
-    assert update.top == TopOfBook(None, None)
+    assert session.market.top == TopOfBook(None, None)
 
 
 def test_an_expired_order_leaves_before_the_command_that_comes_then(session):
@@ -84,6 +77,15 @@ def test_an_expired_order_leaves_before_the_command_that_comes_then(session):
     update = session.run_lines("b sell 1 ACME @ 10 id=2")
     assert (bids(session), asks(session)) == ([], [(2, 10, 1)])
     assert update.trades == ()
+
+
+def test_an_entry_is_one_update_with_what_is_left(session):
+    lines = ["a buy 5 ACME @ 10 id=1", "a sell 5 ACME @ 12 id=2", "b buy 9 ACME @ 12 id=3", "a cancel 1"]
+    session.run(lines)
+    [update] = session.updates
+    assert (update.first_sequence, update.sequence) == (2, 6)
+    assert update.orders == (OrderChange(3, BUY, 12, 4, to_back=True),)
+    assert update.levels == (LevelChange(BUY, 12, 4, 1),)
 
 
 # --- Trading ---------------------------------------------------------------------------------------------------------
@@ -109,7 +111,6 @@ def test_the_remainder_of_an_order_that_may_not_rest_is_gone(session, terms):
     session.run_lines("a sell 5 ACME @ 10 id=1")
     session.run_lines(f"b buy 8 ACME {terms}")
     assert (bids(session), asks(session)) == ([], [])
-    assert session.market.unpriced == NO_UNPRICED_INTEREST
 
 
 def test_a_resting_order_that_trades_keeps_its_place(session):
@@ -302,11 +303,9 @@ def test_orders_without_a_price_gather_apart_from_the_levels(session):
         b sell 7 ACME market id=3
     """)
     assert (bids(session), asks(session)) == ([], [])
-    assert session.market.unpriced == UnpricedInterest(2, 11, 1, 7)
-    update = session.run_lines("a replace 2 quantity=4")
-    assert update.unpriced == UnpricedInterest(2, 9, 1, 7)
-    session.run_lines("a cancel 1")
-    assert session.market.unpriced == UnpricedInterest(1, 4, 1, 7)
+    for line in ("a replace 2 quantity=4", "a cancel 1"):
+        update = session.run_lines(line)
+        assert (update.orders, update.levels) == ((), ())
 
 
 def test_in_an_uncross_both_orders_trade_what_they_show(session):
@@ -370,7 +369,7 @@ def test_a_breach_of_the_price_band_ends_trading_in_the_middle_of_an_order():
     """)
     update = session.run_lines("c buy 5 ACME market id=6")
     assert [trade.price for trade in update.trades] == [100]
-    assert (update.status, session.market.unpriced) == (TradingStatus.AUCTION, NO_UNPRICED_INTEREST)
+    assert update.status is TradingStatus.AUCTION
     assert asks(session) == [(3, 109, 1)]
 
 
@@ -407,4 +406,5 @@ def test_an_instrument_that_gets_assets_or_other_fees_is_told_again_with_its_sta
     update = session.run_lines("fees ACME taker=0.1")
     assert (update.instrument, update.status) == (session.market.instrument, TradingStatus.CLOSED)
     assert session.market.instrument.taker_fee == 1_000
+    assert session.run_lines("fees ACME taker=0.1").instrument == update.instrument, "also if they are the same"
     assert session.run_lines("fees ACME alice taker=0.2").instrument is None

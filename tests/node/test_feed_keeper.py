@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 
-from raftbook.feed import Feed
+from raftbook.feed import market_channel
 from raftbook.json_format import command_from_fields
-from raftbook.node.feed_keeper import MOST_WAITING, FeedKeeper
+from raftbook.node.feed_keeper import FeedKeeper
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.types import Side
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order
 from tests.support.single_node import single_node
@@ -53,51 +51,13 @@ async def test_an_index_that_holds_nothing_is_passed_over():
     assert keeper.feed.index == 2
 
 
-async def test_what_waits_to_be_folded_is_bounded(monkeypatch):
-    """The limit on applying in one turn counts what is folded meanwhile; later nothing would."""
-    service = DirectService()
-    await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
-    folded: list[int] = []
-    monkeypatch.setattr(Feed, "apply", lambda _feed, result: folded.append(result.log_index))
-    for number in range(4):
-        commands = [command_from_fields("new", order(f"a{number}-{place}")) for place in range(MOST_WAITING // 2)]
-        await service.submit(commands, wait_s=1.0)
-    assert folded == [1, 2, 3]
-    await asyncio.sleep(0)
-    await asyncio.sleep(0)
-    assert folded == [1, 2, 3, 4, 5]
-
-
-class TestSnapshotFromPeer:
-    """Another thread prepares the feed of a state that is to come; to do so on the loop would hold up the node."""
-
-    async def test_what_was_prepared_of_that_very_state_becomes_the_feed(self, monkeypatch):
-        coming = await state_with_a_bid()
-        states = [StateMachine()]
-        keeper = FeedKeeper(lambda: states[-1], events_kept=10, run=lambda action: action())
-        await asyncio.to_thread(keeper.decoded, coming)
-        monkeypatch.delattr(Feed, "prepare")  # On the loop nothing is left to prepare.
-        states.append(coming)
-        keeper.restored()
-        assert (keeper.feed.index, keeper.feed.sequence("ACME")) == (coming.index, 2) == (2, 2)
-        assert keeper.feed.market("ACME").level3.copied_orders(Side.BUY) == [(1, 10025, 5)]
-
-    async def test_what_was_prepared_of_a_state_that_does_not_come_is_forgotten(self):
-        machine = StateMachine()
-        keeper = FeedKeeper(lambda: machine, events_kept=10, run=lambda action: action())
-        keeper.decoded(await state_with_a_bid())
-        keeper.restored()
-        assert "ACME" not in keeper.feed
-
-    async def test_what_was_prepared_of_a_state_that_the_log_overtakes_is_not_kept(self):
-        machine, coming = StateMachine(), await state_with_a_bid()
-        keeper = FeedKeeper(lambda: machine, events_kept=10, run=lambda action: action())
-        keeper.decoded(coming)
-        before = sys.getrefcount(coming)
-        keeper.applied(coming.index - 1)
-        assert sys.getrefcount(coming) == before
-        keeper.applied(coming.index)
-        assert sys.getrefcount(coming) == before - 1
+async def test_the_feed_goes_on_with_the_state_of_a_snapshot():
+    states = [StateMachine()]
+    keeper = FeedKeeper(lambda: states[-1], events_kept=10, run=lambda action: action())
+    states.append(await state_with_a_bid())
+    keeper.restored()
+    assert (keeper.feed.index, keeper.feed.sequence("ACME")) == (2, 2)
+    assert market_channel("l3", "ACME").snapshot(keeper.feed).lists["bids"].values == [(1, 10025, 5)]
 
 
 async def state_with_a_bid() -> StateMachine:

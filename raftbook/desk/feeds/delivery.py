@@ -29,8 +29,8 @@ REST: Final = 2
 """At most a third of the loop's time goes into delivery."""
 SLICE_S: Final = 0.002
 """How long the writing of a snapshot may hold the event loop at a time."""
-FOLDING_REST_S: Final = 0.04
-"""The pause between two steps, while updates are folded for a subscriber that resumes."""
+STEP_REST_S: Final = 0.04
+"""The pause between two steps, while updates are made for a subscriber that resumes."""
 AHEAD_WAIT_S: Final = 5.0
 """How long a subscriber that is ahead of this node waits for it to catch up."""
 
@@ -72,7 +72,7 @@ class Subscription:
     group: Group
     position: int
     timer: asyncio.TimerHandle | None = None
-    """Set while updates are folded for it, or while it is ahead of this node."""
+    """Set while updates are made for it, or while it is ahead of this node."""
 
 
 class Group:
@@ -87,7 +87,7 @@ class Group:
         """All `members` have everything up to this sequence."""
         self.members: dict[Subscription, None] = {}
         self.joining: dict[Subscription, None] = {}
-        """Subscriptions with a timer wait for updates to be folded, the others for a snapshot."""
+        """Subscriptions with a timer wait for updates to be made, the others for a snapshot."""
         self.writing: tuple[int, Generator[None, None, Block]] | None = None
         """The snapshot that is being written for them: its position, and the generator that writes it."""
         self._latest: tuple[int, int, Block] | None = None
@@ -192,8 +192,6 @@ class Delivery:
         group = self._groups.get(key)
         if group is None:
             group = self._groups[key] = Group(channel, encoding, interval_s)
-            if isinstance(channel, MarketChannel):
-                feed.listen(channel.symbol)
         subscription = Subscription(connection, group, from_sequence or 0)
         if from_sequence is not None and from_sequence > group.channel.head(feed):
             group.members[subscription] = None
@@ -204,7 +202,7 @@ class Delivery:
         return subscription
 
     def _begin(self, subscription: Subscription, from_sequence: int | None) -> None:
-        """Sends the first messages of a subscription. If many updates must be folded first, it continues later."""
+        """Sends the first messages of a subscription. If many updates must be made first, it continues later."""
         group, feed = subscription.group, self._feed()
         channel = group.channel
         subscription.timer = None
@@ -212,9 +210,9 @@ class Delivery:
         if from_sequence is None:
             self._join(subscription)
             return
-        if isinstance(channel, MarketChannel) and not feed.fold_after(channel.symbol, from_sequence):
+        if isinstance(channel, MarketChannel) and not feed.make_updates_after(channel.symbol, from_sequence):
             loop = asyncio.get_running_loop()
-            subscription.timer = loop.call_later(FOLDING_REST_S, self._begin, subscription, from_sequence)
+            subscription.timer = loop.call_later(STEP_REST_S, self._begin, subscription, from_sequence)
             return
         head = channel.head(feed)
         if from_sequence < head:
@@ -285,10 +283,7 @@ class Delivery:
         if subscription.timer is not None:
             subscription.timer.cancel()
         if not group.members and not group.joining:
-            channel = group.channel
-            del self._groups[channel.key, group.encoding, group.interval_s]
-            if isinstance(channel, MarketChannel):
-                self._feed().ignore(channel.symbol)
+            del self._groups[group.channel.key, group.encoding, group.interval_s]
         self.figures.subscriptions -= 1
 
     def closed(self, connection: StreamConnection) -> None:

@@ -99,7 +99,7 @@ class Stream(ABC):
 
 
 class Changes(Stream):
-    """A position is a sequence of the symbol. The feed must listen to the symbol while somebody reads this."""
+    """A position is a sequence of the symbol."""
 
 
 class Trades(Changes):

@@ -201,7 +201,6 @@ class _Session(MessageSession):
             return
         stream.is_combined = self._is_combined
         if isinstance(stream, Changes):
-            service.feed.listen(stream.symbol)
             if position == NOTHING:
                 position = service.feed.sequence(stream.symbol)
         elif isinstance(stream, Timed):
@@ -223,11 +222,7 @@ class _Session(MessageSession):
         if subscription is None:
             return NOTHING
         self._backend.delivery.unsubscribe(subscription)
-        stream = subscription.group.channel
-        if not isinstance(stream, Changes):
-            return NOTHING
-        self._backend.service.feed.ignore(stream.symbol)
-        return subscription.position
+        return subscription.position if isinstance(subscription.group.channel, Changes) else NOTHING
 
 
 def _read(decode: Callable[[Raw], list[_T]], params: Raw) -> list[_T]:

@@ -89,10 +89,10 @@ def _taken(out: BytesWriter) -> bytes:
 class TradePlace:
     """Where a trade of the entry at work stands among its events."""
 
-    __slots__ = ("book", "end", "first")
+    __slots__ = ("end", "first", "touched")
 
-    def __init__(self, book: OrderBook, first: i64, end: i64) -> None:
-        self.book = book
+    def __init__(self, touched: Touched, first: i64, end: i64) -> None:
+        self.touched = touched
         self.first = first
         self.end = end
 
@@ -187,24 +187,24 @@ class Journal:
         result.marks = _taken(self._marks)
         result.orders = _taken(self._orders)
         result.filled = _taken(self._filled)
+        for trade in self._trades:
+            trade.touched.trades.append(result.events[trade.first : trade.end])
+        self._trades.clear()
         for book in self._touched:
-            result.touched.append(Touched(book.symbol, book.told_before + 1, book.sequence))
+            touched = book.end_entry()
+            result.touched.append(touched)
+            if touched.trades:
+                book.trades.extend(touched.trades)
+                if len(book.trades) >= 2 * TRADES_KEPT:
+                    del book.trades[:-TRADES_KEPT]
         self._touched.clear()
-        if self._trades:
-            for trade in self._trades:
-                trades = trade.book.trades
-                trades.append(result.events[trade.first : trade.end])
-                if len(trades) >= 2 * TRADES_KEPT:
-                    del trades[:-TRADES_KEPT]
-            self._trades.clear()
         self._executed = self.event_count = 0
         return result
 
     def _number(self, book: OrderBook) -> i64:
         """The next number of the book's sequence."""
-        if book.touched_at != self.log_index:
-            book.touched_at = self.log_index
-            book.told_before = book.sequence
+        if book.touched is None:
+            book.touched = book.untouched()
             self._touched.append(book)
         book.sequence += 1
         return book.sequence
@@ -271,7 +271,8 @@ class Journal:
         if settlement is not None:
             _write_fee(out, settlement.maker_fee, settlement.quote_decimals)
             _write_fee(out, settlement.taker_fee, settlement.quote_decimals)
-        self._trades.append(TradePlace(book, first, len(out)))
+        assert book.touched is not None, "the trade has its number"
+        self._trades.append(TradePlace(book.touched, first, len(out)))
 
     def filled(self, order: Order) -> None:
         """An order ended with the last trade. This is no event, since the trades tell it."""

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
     from raftbook.engine.state.listing import Listing
     from raftbook.vocabulary.events import OrderState
+    from raftbook.vocabulary.execution import ChangeRecorder
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
 
 
@@ -333,13 +334,17 @@ class PriceLevel:
     `quantity` is what the orders show together, `hidden_quantity` what they do not. Both may be beyond 64 bits: of
     stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
     needs (settlement.py).
+
+    Only `append`, `remove`, `trade` and `reduce` change the queue, and each tells the `recorder`. The feeds are made of
+    these records, so they need no rule about any type of order.
     """
 
-    __slots__ = ("head", "hidden_quantity", "order_count", "price", "quantity", "rank", "tail")
+    __slots__ = ("head", "hidden_quantity", "order_count", "price", "quantity", "rank", "recorder", "tail")
 
-    def __init__(self, price: i64, rank: i64) -> None:
+    def __init__(self, price: i64, rank: i64, recorder: ChangeRecorder) -> None:
         self.price = price
         self.rank = rank
+        self.recorder = recorder
         self.quantity: int = 0
         self.hidden_quantity: int = 0
         self.order_count: i64 = 0
@@ -362,6 +367,7 @@ class PriceLevel:
         self.quantity += shown
         self.hidden_quantity += hidden
         self.order_count += 1
+        self._record(order, shown, shown)
         if order.fees is not None:
             order.hold()
 
@@ -384,6 +390,7 @@ class PriceLevel:
         self.quantity -= shown
         self.hidden_quantity -= hidden
         self.order_count -= 1
+        self._record(order, NONE, -shown)
         if order.held != 0:
             order.release()
 
@@ -392,9 +399,10 @@ class PriceLevel:
         # Compiled, a comparison with MAX_INTEGER takes longer.
         return (self.quantity + self.hidden_quantity + quantity) >> 63 == 0
 
-    def trade(self, quantity: int) -> None:
-        """An order of the queue has traded so much of what it shows."""
+    def trade(self, order: Order, quantity: int) -> None:
+        """An order of the queue has traded so much of what it showed. Call this after `Order.fill`."""
         self.quantity -= quantity
+        self._record(order, order.leaves_quantity - order.hidden_quantity, -quantity)
 
     def reduce(self, order: Order, quantity: i64) -> None:
         """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
@@ -409,8 +417,14 @@ class PriceLevel:
         order.hidden_quantity -= hidden
         self.quantity -= shown
         self.hidden_quantity -= hidden
+        if shown != 0:
+            self._record(order, order.leaves_quantity - order.hidden_quantity, -shown)
         if order.fees is not None:
             order.hold()
+
+    def _record(self, order: Order, shown: i64, change: i64) -> None:
+        if self.recorder.is_on:
+            self.recorder.record(order.order_id, self.rank, shown, change, self.quantity, self.order_count)
 
     def refresh(self, order: Order) -> None:
         """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""

@@ -19,13 +19,14 @@ at most r. Matching needs no code for buys and other code for sells.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.state.listing import Listing
 from raftbook.engine.state.order import PriceLevel
 from raftbook.engine.state.ranks import Ranks
 from raftbook.vocabulary.codes import BUY, NONE, SELL, TRADING, UNTRIGGERED, or_none
 from raftbook.vocabulary.events import NO_INDICATION
+from raftbook.vocabulary.execution import ChangeRecorder, Touched
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
 
 if TYPE_CHECKING:
@@ -36,17 +37,23 @@ if TYPE_CHECKING:
     from raftbook.engine.state.order import Order
     from raftbook.vocabulary.records import Instrument
 
+_NOT_RECORDED: Final = ChangeRecorder(is_on=False)
+"""For the queues that the market does not see: those of stops, and of orders without a price."""
+
 
 class Ladder:
     """Price levels by rank = price * `sign`, and their `ranks` sorted. `best` is the first level, None without any.
 
     A level is looked up several times as often as one comes or goes, so the levels stand in a plain dict.
+    `order_count` counts the orders of all levels.
     """
 
-    __slots__ = ("_found", "best", "levels", "ranks", "sign")
+    __slots__ = ("_found", "best", "levels", "order_count", "ranks", "recorder", "sign")
 
-    def __init__(self, sign: i64) -> None:
+    def __init__(self, sign: i64, recorder: ChangeRecorder) -> None:
         self.sign = sign
+        self.recorder = recorder
+        self.order_count: i64 = 0
         self.levels: dict[int, PriceLevel] = {}
         self.ranks = Ranks()
         self.best: PriceLevel | None = None
@@ -64,9 +71,10 @@ class Ladder:
         """Let the order wait at this price, after those that are there. O(1), O(log levels) at a new price."""
         level = self.level_at(price)
         if level is None:
-            level = PriceLevel(price, price * self.sign)
+            level = PriceLevel(price, price * self.sign, self.recorder)
             self.add_level(level)
         level.append(order)
+        self.order_count += 1
 
     def add_level(self, level: PriceLevel) -> None:
         """A level at a price where there is none yet. O(log levels)."""
@@ -80,7 +88,10 @@ class Ladder:
         level = order.level
         assert level is not None, "the order waits nowhere"
         level.remove(order)
-        if level.head is None and level.price != NONE:
+        if level.price == NONE:
+            return
+        self.order_count -= 1
+        if level.head is None:
             del self.levels[level.rank]
             self.ranks.remove(level.rank)
             if level is self.best:
@@ -105,10 +116,10 @@ class BookSide(Ladder):
 
     __slots__ = ("side", "unpriced")
 
-    def __init__(self, side: i64) -> None:
-        super().__init__(-1 if side == BUY else 1)
+    def __init__(self, side: i64, recorder: ChangeRecorder) -> None:
+        super().__init__(-1 if side == BUY else 1, recorder)
         self.side = side
-        self.unpriced = PriceLevel(NONE, NONE)
+        self.unpriced = PriceLevel(NONE, NONE, _NOT_RECORDED)
 
     def reaches(self, price: i64) -> bool:
         """Whether an order of the other side with this limit would trade with this side now. O(1)."""
@@ -127,6 +138,16 @@ class BookSide(Ladder):
         """(price, visible quantity) of the best `limit` levels, or of all, best first. O(levels returned)."""
         return [(level.price, level.quantity) for level in self.best_levels(limit)]
 
+    def shown_orders(self) -> list[tuple[int, int, int]]:
+        """(order id, price, visible quantity) of every order with a price, in priority. O(orders)."""
+        found: list[tuple[int, int, int]] = []
+        for level in self.best_levels():
+            order = level.head
+            while order is not None:
+                found.append((order.order_id, order.price, order.leaves_quantity - order.hidden_quantity))
+                order = order.next
+        return found
+
 
 @final
 class OrderBook:
@@ -135,7 +156,7 @@ class OrderBook:
     `last_trade` is the price of the last trade. `until_uncross` contains the orders that gather in an auction with a
     price and `ioc`, by order id. `indication` is the last one that was reported, and `indicated_sequence` the
     `sequence` up to which it is true. `last_arrival` counts the stops that came to wait. `trades` holds the latest
-    trades as events have them.
+    trades as events have them. `recorder` has the changes of bids and asks in the entry at work.
     """
 
     __slots__ = (
@@ -150,11 +171,11 @@ class OrderBook:
         "listing",
         "lowest_trade",
         "phase",
+        "recorder",
         "sell_stops",
         "sequence",
         "symbol",
-        "told_before",
-        "touched_at",
+        "touched",
         "trades",
         "until_uncross",
     )
@@ -165,18 +186,18 @@ class OrderBook:
         self.phase: i64 = TRADING
         """The number of the trading status."""
         self.sequence: i64 = 0
-        # The last entry with an event of this book, and the sequence before it.
-        self.touched_at: i64 = NONE
-        self.told_before: i64 = 0
+        self.touched: Touched | None = None
+        """What the entry at work does to this book, from its first event on."""
         self.last_trade: i64 = NONE
         # The price band for the order at work.
         self.lowest_trade: i64 = 0
         self.highest_trade: i64 = MAX_INTEGER
-        self.bids = BookSide(BUY)
-        self.asks = BookSide(SELL)
+        self.recorder = ChangeRecorder(is_on=True)
+        self.bids = BookSide(BUY, self.recorder)
+        self.asks = BookSide(SELL, self.recorder)
         # A rising price reaches the lowest buy stop first, a falling one the highest sell stop.
-        self.buy_stops = Ladder(1)
-        self.sell_stops = Ladder(-1)
+        self.buy_stops = Ladder(1, _NOT_RECORDED)
+        self.sell_stops = Ladder(-1, _NOT_RECORDED)
         self.last_arrival: i64 = 0
         self.until_uncross: dict[int, Order] = {}
         self.indication = NO_INDICATION
@@ -214,6 +235,23 @@ class OrderBook:
     def stops_of(self, side: i64) -> Ladder:
         """Where a stop of this side waits for its price."""
         return self.buy_stops if side == BUY else self.sell_stops
+
+    def untouched(self) -> Touched:
+        """The book as it is now, with no events and no changes."""
+        instrument = self.listing.instrument
+        return Touched(self.symbol, self.sequence + 1, self.sequence, instrument, self.phase, self.indication)
+
+    def end_entry(self) -> Touched:
+        """What the entry at work has done to this book."""
+        touched = self.touched
+        assert touched is not None, "the entry has no event of this book"
+        self.touched = None
+        touched.last_sequence = self.sequence
+        touched.instrument = self.listing.instrument
+        touched.phase = self.phase
+        touched.indication = self.indication
+        touched.changes = self.recorder.take()
+        return touched
 
     def change_status(self, phase: i64) -> None:
         """Set the status. An auction that begins has no indication yet."""

@@ -85,7 +85,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
         for order in (maker, taker):
             assert order.level is not None
             order.fill(price, quantity)
-            order.level.trade(quantity)
+            order.level.trade(order, quantity)
         book.last_trade = price
         if book.listing.settlement is not None:
             settle(book.listing.settlement, maker, taker, price, quantity)

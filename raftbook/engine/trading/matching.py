@@ -146,7 +146,7 @@ def _trade(
             return Reason.OUT_OF_RANGE
         taker.fill(price, quantity)
         maker.fill(price, quantity)
-        level.trade(quantity)
+        level.trade(maker, quantity)
         book.last_trade = price
         if settlement is not None:
             settle(settlement, maker, taker, price, quantity)

@@ -199,7 +199,6 @@ def _resting(side: BookSide, count: int, instrument: Instrument) -> Items:
 
 
 def _ticker(feed: Feed, symbol: str, days: Days) -> Json:
-    """Reads the exchange's book, because the feed folds a market only for its subscribers."""
     book = feed.exchange.books[symbol]
     prices, quantities = book.instrument.price_decimals, book.instrument.quantity_decimals
     json: Json = {"symbol": symbol, "status": book.status.label, "sequence": book.sequence}

@@ -1,0 +1,73 @@
+"""Makes an update from what the engine recorded of a symbol in one entry."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.market_data import LevelChange, MarketUpdate, OrderChange
+from raftbook.vocabulary.codes import NONE, TRADING
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import NO_INDICATION
+from raftbook.vocabulary.execution import QUEUE_CHANGE, Touched
+from raftbook.vocabulary.types import Side, TradingStatus
+
+_BUY: Final = Side.BUY
+_SELL: Final = Side.SELL
+
+
+def update_of(touched: Touched, before: Touched | None, log_index: int, timestamp: int) -> MarketUpdate:
+    """`before` is the symbol as it was before the entry, None if it is new. O(changes and trades)."""
+    orders, levels = net_changes(touched.changes)
+    if before is None:
+        has_instrument, has_status, indication = True, touched.phase != TRADING, NO_INDICATION
+    else:
+        # An instrument that is set again is another object. It is told with its status, even if nothing differs.
+        has_instrument = touched.instrument is not before.instrument
+        has_status, indication = has_instrument or touched.phase != before.phase, before.indication
+    return MarketUpdate(
+        touched.symbol,
+        touched.first_sequence,
+        touched.last_sequence,
+        log_index,
+        timestamp,
+        orders,
+        levels,
+        tuple(map(decode_trade, touched.trades)),
+        instrument=touched.instrument if has_instrument else None,
+        status=TradingStatus(touched.phase) if has_status else None,
+        indication=None if touched.indication == indication else touched.indication,
+    )
+
+
+def net_changes(changes: bytes) -> tuple[tuple[OrderChange, ...], tuple[LevelChange, ...]]:
+    """The orders and levels that differ after these changes, each once.
+
+    First come the orders that keep their place or go, then those that join the back of a price, as they joined.
+    """
+    # By order id: rank and shown quantity. By rank: quantity and order count.
+    stayed: dict[int, tuple[int, int]] = {}
+    joined: dict[int, tuple[int, int]] = {}
+    before: dict[int, tuple[int, int]] = {}
+    after: dict[int, tuple[int, int]] = {}
+    for order_id, rank, shown, change, quantity, count in QUEUE_CHANGE.iter_unpack(changes):
+        has_joined, has_left = change > 0, shown == NONE
+        if rank not in before:
+            before[rank] = quantity - change, count - has_joined + has_left
+        after[rank] = quantity, count
+        if not has_joined and order_id not in joined:
+            stayed[order_id] = rank, 0 if has_left else shown
+        elif has_left:
+            del joined[order_id]
+        else:
+            joined[order_id] = rank, shown
+    orders = []
+    for order_id, (rank, shown) in stayed.items():
+        if order_id not in joined:
+            orders.append(OrderChange(order_id, _BUY if rank < 0 else _SELL, abs(rank), shown, to_back=False))
+    for order_id, (rank, shown) in joined.items():
+        orders.append(OrderChange(order_id, _BUY if rank < 0 else _SELL, abs(rank), shown, to_back=True))
+    levels = []
+    for rank, level in after.items():
+        if level != before[rank]:
+            levels.append(LevelChange(_BUY if rank < 0 else _SELL, abs(rank), *level))
+    return tuple(orders), tuple(levels)
