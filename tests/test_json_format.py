@@ -99,7 +99,7 @@ from raftbook.vocabulary.types import (
     TradingStatus,
     TransferType,
 )
-from tests.support.sample_orders import later_fields
+from tests.support.sample_orders import a_whole_tail
 from tests.support.strategies import commands
 
 PUBLIC_KEY = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
@@ -854,7 +854,7 @@ def test_what_the_book_shows_of_an_order_is_told_of_an_iceberg_only():
 
 
 def test_every_field_of_an_order_is_told():
-    told = order_to_json(replace(STOP_LIMIT, post_only=True, **dict.fromkeys(later_fields(ORDER), "a")), INSTRUMENTS)
+    told = order_to_json(replace(STOP_LIMIT, post_only=True, **a_whole_tail()), INSTRUMENTS)
     assert set(told) - {"average_price"} == set(OrderState.__struct_fields__)
 
 

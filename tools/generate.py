@@ -103,7 +103,7 @@ def _hint(hint: Any) -> str:
     """The type of a field as the client's own text has it."""
     arguments = get_args(hint)
     if hasattr(hint, "__metadata__"):
-        labels = (hint.__metadata__[-1].extra_json_schema or {}).get("enum")
+        labels = (getattr(hint.__metadata__[-1], "extra_json_schema", None) or {}).get("enum")
         known = [name for name, kind in WORDS.items() if [member.label for member in kind] == labels]
         return known[0] if known else _hint(arguments[0])
     if get_origin(hint) is Literal:

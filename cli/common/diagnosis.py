@@ -100,7 +100,7 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, object], repor
     if reason == Reason.ACCOUNT_BLOCKED.value:
         return f"an administrator can unblock the account with `raftbook account unblock {account}`"
     is_limit_order = command.get("side") and command.get("order_type") in (None, "limit")
-    has_price = command.get("price") or command.get("spend")
+    has_price = command.get("price") or command.get("spend") or command.get("peg")
     if reason == Reason.INVALID_ORDER.value and is_limit_order and not has_price:
         return "add --price, or --type market for an order that trades at once at any price"
     # The report shows an order that is closed already, which says enough.

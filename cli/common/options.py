@@ -102,7 +102,8 @@ def fields_of_command(
     options = []
     for name in dict.fromkeys((*arguments, *fields)):
         settings = _settings(fields[name])
-        settings["help"] = explanations.get(name, settings["help"])
+        added = fields[name].added
+        settings["help"] = explanations.get(name, (added and added.description) or settings["help"])
         if name in arguments:
             declared = typer.Argument(**settings)
         else:

@@ -43,7 +43,7 @@ from raftbook.json_format.numbers import average_price
 from raftbook.order_files.streams import command_of
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import first_level
-from raftbook.vocabulary.commands import Command, NewOrder, SetStatus
+from raftbook.vocabulary.commands import TAIL, Command, NewOrder, SetStatus
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import AccountRecord
 from raftbook.vocabulary.snapshot_rows import OrderRow
@@ -244,6 +244,8 @@ _NOT_SHOWN: Final = {
     "self_trade_prevention": SelfTradePrevention.NONE.label,
 }
 """The fields of an order that its document may leave out."""
+_TAIL: Final = {field.name for field in TAIL}
+"""The estimate leaves these fields out. They only decide the terms with which an order is accepted."""
 _WORDS: Final[Mapping[str, Any]] = {
     "side": Side,
     "order_type": OrderType,
@@ -266,7 +268,7 @@ def _order(json: Mapping[str, Any], exchange: Exchange) -> Order:
             row[name] = _units(value, decimals.get(name, quantities))
     is_iceberg = row["status"] == OrderStatus.OPEN and row["visible_quantity"] is not None
     row["hidden_quantity"] = row["leaves_quantity"] - row["visible_quantity"] if is_iceberg else 0
-    fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
+    fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row and name not in _TAIL}
     return order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
 
 

@@ -156,6 +156,8 @@ class Order(TypedDict):
     visible_quantity: NotRequired[str]
     expire_time: NotRequired[int]
     self_trade_prevention: NotRequired[str]
+    peg: NotRequired[str]
+    peg_offset: NotRequired[int]
 
 
 class Trade(TypedDict):
@@ -436,8 +438,6 @@ class Node(TypedDict):
 
     node_id: str
     cluster: str
-    cluster_id: NotRequired[str | None]
-    kept_out: NotRequired[dict[str, str]]
     role: Literal["leader", "candidate", "follower", "learner", "observer"]
     leader: str | None
     term: int
@@ -457,6 +457,8 @@ class Node(TypedDict):
     clock_ahead_s: NotRequired[float]
     log_time_ahead_s: NotRequired[float]
     history_fault: NotRequired[str | None]
+    cluster_id: NotRequired[str | None]
+    kept_out: NotRequired[dict[str, str]]
     digest_at: NotRequired[IndexedDigest]
     state_digest: NotRequired[IndexedDigest]
 
@@ -535,6 +537,8 @@ class Event(TypedDict, total=False):
     visible_quantity: str
     expire_time: int
     self_trade_prevention: str
+    peg: str
+    peg_offset: int
     reason: str
     duplicate: bool
     prevented_by_order_id: int

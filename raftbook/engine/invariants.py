@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
 from raftbook.engine.nodes import addresses_of
-from raftbook.engine.state.order import Order
+from raftbook.engine.state.order import Order, Tail
 from raftbook.engine.state.order_book import Ladder
 from raftbook.engine.state.refused_orders import content_of
 from raftbook.engine.trading.auction import indication
@@ -25,15 +25,13 @@ from raftbook.vocabulary.codes import (
     FOK,
     GTD,
     IOC,
-    LIMIT,
     NONE,
     OPEN,
     SELL,
-    STOP,
-    STOP_LIMIT,
     TRADING,
     UNTRIGGERED,
 )
+from raftbook.vocabulary.commands import TAIL_LEVELS
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.records import AccountRecord
@@ -48,6 +46,7 @@ from raftbook.vocabulary.types import (
     TRANSFER_LIMIT_LEVEL,
     Reason,
     Side,
+    row_of,
 )
 
 if TYPE_CHECKING:
@@ -125,6 +124,8 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
             raise _broken("every order belongs to a known instrument")
         _check_order(order)
         _check_steps(order)
+        if order.tail is not None:
+            _check_tail(order, order.tail, state.feature_level)
         if order.filled_quantity and order is known:
             filled: int = order.filled_quantity if order.side == BUY else -order.filled_quantity
             net[order.symbol] = net.get(order.symbol, 0) + filled
@@ -201,10 +202,9 @@ def _check_steps(order: Order) -> None:
 
 
 def _check_terms(order: Order) -> None:
-    order_type, time_in_force = order.order_type, order.time_in_force
+    row, time_in_force = row_of(order.order_type), order.time_in_force
     price, stop_price, tip = order.price, order.stop_price, order.display_quantity
-    has_price = order_type in (LIMIT, STOP_LIMIT)
-    has_stop = order_type in (STOP, STOP_LIMIT)
+    has_price, has_stop = row.has_price, row.is_stop
     may_rest = has_price and time_in_force not in (IOC, FOK)
     if (price != NONE) != has_price:
         raise _broken_by(order, "a price is a limit order's")
@@ -219,7 +219,7 @@ def _check_terms(order: Order) -> None:
         raise _broken_by(order, "a day or gtd order expires, no other does")
     if tip != NONE and not may_rest:
         raise _broken_by(order, "only an order that may rest shows a part of it")
-    if order.post_only and (has_stop or not may_rest):
+    if order.post_only and not (may_rest and "post_only" in row.fields):
         raise _broken_by(order, "only a limit order that may rest is post_only")
     if (has_price and price <= 0) or (has_stop and stop_price <= 0) or (tip != NONE and tip <= 0):
         raise _broken_by(order, "prices and the tip are positive")
@@ -229,6 +229,13 @@ def _check_terms(order: Order) -> None:
         raise _broken_by(order, "only an iceberg hides a part")
     if time_in_force == DAY and order.expire_time % DAY_NS != 0 and order.expire_time != MAX_INTEGER:
         raise _broken_by(order, "a day ends at midnight")
+
+
+def _check_tail(order: Order, tail: Tail, feature_level: int) -> None:
+    if not row_of(order.order_type).fields.issuperset(tail.fields):
+        raise _broken_by(order, "its type allows the fields of its tail")
+    if TAIL_LEVELS[len(tail.plain) - 1] > feature_level:
+        raise _broken_by(order, "the feature level has the fields of its tail")
 
 
 def _check_expiries(state: State, expiring: list[Order]) -> None:

@@ -25,7 +25,7 @@ from raftbook.engine.state.order import Order, Terms
 from raftbook.engine.state.refused_orders import content_of
 from raftbook.engine.trading.matching import arrive
 from raftbook.engine.trading.triggers import await_trigger, run_elected_stops
-from raftbook.engine.trading.validation import judge_new_order, judge_replace, repeats
+from raftbook.engine.trading.validation import is_pegged, judge_new_order, judge_replace, repeats
 from raftbook.vocabulary.codes import (
     AUCTION,
     BUY,
@@ -33,22 +33,19 @@ from raftbook.vocabulary.codes import (
     CANCELED,
     CLOSED,
     FOK,
-    MARKET,
     NONE,
     ORDER_ACCEPTED,
     ORDER_CANCELED,
     ORDER_REJECTED,
     ORDER_REPLACED,
     REPLACE_REJECTED,
-    STOP,
-    STOP_LIMIT,
     TRADING,
     UNTRIGGERED,
 )
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.event_bytes import after_fields, field_at, text_at
 from raftbook.vocabulary.events import OrderState
-from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason
+from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason, row_of
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -127,10 +124,11 @@ def _accept(state: State, request: Request, terms: Terms) -> Order:
 def _refused_by_status(request: Request, book: OrderBook) -> Reason | None:
     if book.phase != AUCTION:
         return _reason_for(book.phase)
-    if book.listing.settlement is not None and request.order_type == MARKET and request.side == BUY:
-        return Reason.INSTRUMENT_IN_AUCTION  # Nobody knows yet what it would cost.
-    may_be_elected_later = request.order_type in (STOP, STOP_LIMIT)
-    if not may_be_elected_later and (request.post_only or request.time_in_force == FOK):
+    row = row_of(request.order_type)
+    if row.is_stop:
+        return None  # It may be triggered after the auction.
+    has_unknown_cost = book.listing.settlement is not None and not row.has_price and request.side == BUY
+    if has_unknown_cost or request.post_only or request.time_in_force == FOK or is_pegged(request):
         return Reason.INSTRUMENT_IN_AUCTION
     return None
 

@@ -271,7 +271,7 @@ def _read_order(state: State, fields: object) -> OrderRow:
     if row.symbol not in state.books:
         raise ValueError(f"snapshot: order {row.order_id} belongs to an unknown instrument, {row.symbol!r}")
     is_backed = row.status in (OPEN, UNTRIGGERED) and state.books[row.symbol].listing.settlement is not None
-    if isinstance(row.taker_fee, int) is not is_backed:
+    if (row.maker_fee is None) is is_backed or (row.taker_fee is None) is is_backed:
         raise ValueError(f"snapshot: order {row.order_id} has fees only if it is live and backed by money")
     return row
 

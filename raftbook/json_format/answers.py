@@ -88,7 +88,8 @@ def _fields(record: type, *left_out: str) -> dict[str, tuple[Any, bool]]:
     return found
 
 
-def _struct(name: str, fields: Mapping[str, tuple[Any, bool]], doc: str | None, **options: Any) -> Any:
+def struct_of(name: str, fields: Mapping[str, tuple[Any, bool]], doc: str | None, **options: Any) -> Any:
+    """The type of a document. `fields` has the type of each field, and whether it may be missing."""
     declared = [
         (field, kind | UnsetType, UNSET) if is_optional else (field, kind)
         for field, (kind, is_optional) in fields.items()
@@ -119,23 +120,23 @@ if TYPE_CHECKING:
     TransferDone: TypeAlias = Struct
     EndedOrder: TypeAlias = Struct
 else:
-    Order = _struct(
+    Order = struct_of(
         "Order",
         _fields(OrderState),
         "An order in its current state. `average_price` is that of its trades, rounded.",
     )
-    EndedOrder = _struct(
+    EndedOrder = struct_of(
         "EndedOrder",
         {**_fields(OrderState), "accepted_at": (Time, True), "ended_at": (Time, False), "reason": (ReasonWord, True)},
         "An order in its last state, with the times of both ends. An order that was filled has no `reason`.",
     )
-    Instrument = _struct(
+    Instrument = struct_of(
         "Instrument",
         {**_fields(Instrument_), "status": (StatusWord, False)},
         "An instrument with its limits. `price_band` and `market_protection` are in percent.",
     )
-    ApiKey = _struct("ApiKey", _fields(KeyRecord), "An API key without its secret, which nodes do not have.")
-    Account = _struct(
+    ApiKey = struct_of("ApiKey", _fields(KeyRecord), "An API key without its secret, which nodes do not have.")
+    Account = struct_of(
         "Account",
         {**_fields(AccountRecord), "fees": (list[AccountFees], False), "warning": (str, True)},
         """What an account may do, and what it pays.
@@ -144,8 +145,8 @@ else:
         whose orders are backed by money. There is a `warning` if the exchange knows no order, money or key of it.
         """,
     )
-    Asset = _struct("Asset", _fields(AssetRecord), "What accounts can have. Its amounts have so many decimals.")
-    Balance = _struct(
+    Asset = struct_of("Asset", _fields(AssetRecord), "What accounts can have. Its amounts have so many decimals.")
+    Balance = struct_of(
         "Balance",
         _fields(BalanceRecord),
         "What an account has of an asset. `held` is for its orders. `free` is balance + credit_limit - held.",
@@ -221,7 +222,7 @@ def _event(kind: EventKind) -> Any:
         fields |= {name: (fields[name][0], True) for name in _PRIVATE}
     name = kind.label.title().replace("_", "")
     doc = _TRADE if kind is EventKind.TRADE else event.__doc__
-    return _struct(name, fields, doc, tag_field="event", tag=kind.label)
+    return struct_of(name, fields, doc, tag_field="event", tag=kind.label)
 
 
 if not TYPE_CHECKING:

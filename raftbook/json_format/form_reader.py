@@ -13,7 +13,7 @@ from raftbook.json_format.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldR
 from raftbook.json_format.forms import HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form
 from raftbook.vocabulary.commands import COMMANDS, AddInstrument, AddNode, Command, CreateKey, NewOrder, Uncross
 from raftbook.vocabulary.fields import fields_of
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Number, OrderType, Role, TimeInForce, TradingStatus
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Number, OrderType, Role, TimeInForce, TradingStatus, row_of
 
 
 @final
@@ -28,8 +28,8 @@ class _FormReader:
         self.names_order = "order_id" in command._fields
         declared = fields_of(command)
         self.fields = [
-            FieldReader(name, kind, may_be_null=is_optional or (command, name) in HAVE_DEFAULTS)
-            for name, kind, is_optional, _ in declared
+            FieldReader(field.name, field.kind, may_be_null=field.is_optional or (command, field.name) in HAVE_DEFAULTS)
+            for field in declared
         ]
         self.first: i64 = form.__struct_fields__.index(declared[0].name)
         """Where the fields of the command begin among those of the form. They stand together and in the same order."""
@@ -39,6 +39,15 @@ _READERS: Final[dict[type[Form], _FormReader]] = {}
 _UNSET: Final[object] = UNSET
 _LIMIT: Final = OrderType.LIMIT
 _MARKET: Final = OrderType.MARKET
+# The places of frozen fields in a NewOrder. Compiled, numbers that stand here cost nothing.
+_ACCOUNT: Final = 1
+_CLIENT_ORDER_ID: Final = 2
+_ORDER_TYPE: Final = 4
+_TIME_IN_FORCE: Final = 5
+_QUANTITY: Final = 7
+_POST_ONLY: Final = 8
+_EXPIRE_TIME: Final = 12
+_SPEND: Final = 14
 _new_tuple: Final[Any] = tuple.__new__
 _SYMBOL: Final = FieldReader("symbol", SYMBOL.kind, may_be_null=False)
 
@@ -81,28 +90,27 @@ def command_from_values(
 def _complete_order(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
     """Fills in defaults. `values` are in the order of the fields of NewOrder.
 
-    An order with an `expire_time` is `gtd`, another market order `ioc`, and every other order `gtc`. An order
-    with `spend` is a market order.
+    An order with `spend` is a market order. An order with an `expire_time` is `gtd`, and others as their type says.
     """
-    if values[1] is None:
-        values[1] = DEFAULT_ACCOUNT
-    if values[2] is None:
+    if values[_ACCOUNT] is None:
+        values[_ACCOUNT] = DEFAULT_ACCOUNT
+    if values[_CLIENT_ORDER_ID] is None:
         if generate_client_order_id is None:
             raise invalid("client_order_id", "missing", expected_of("client_order_id") or "")
-        values[2] = generate_client_order_id()
-    spend = values[14]
-    if (values[7] is None) == (spend is None):
+        values[_CLIENT_ORDER_ID] = generate_client_order_id()
+    spend = values[_SPEND]
+    if (values[_QUANTITY] is None) == (spend is None):
         if spend is None:
             raise invalid("quantity", "missing", expected_of("quantity") or "")
         raise InvalidCommandError("quantity, spend: both are given; give one of them", "spend")
     if spend is not None:
-        values[7] = Number(0, 0)
-    if values[4] is None:
-        values[4] = _LIMIT if spend is None else _MARKET
-    if values[5] is None:
-        is_market = values[4] is _MARKET
-        values[5] = TimeInForce.GTD if values[12] is not None else TimeInForce.IOC if is_market else TimeInForce.GTC
-    values[8] = values[8] or False
+        values[_QUANTITY] = Number(0, 0)
+    if values[_ORDER_TYPE] is None:
+        values[_ORDER_TYPE] = _LIMIT if spend is None else _MARKET
+    if values[_TIME_IN_FORCE] is None:
+        expires = values[_EXPIRE_TIME] is not None
+        values[_TIME_IN_FORCE] = TimeInForce.GTD if expires else row_of(values[_ORDER_TYPE]).time_in_force
+    values[_POST_ONLY] = values[_POST_ONLY] or False
 
 
 def _complete_change(values: list[Any]) -> None:

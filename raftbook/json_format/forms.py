@@ -77,7 +77,7 @@ def _number_schema(kind: Amount, *, is_optional: bool) -> dict[str, Any]:
 
 def _form_field(field: Field, *, is_optional: bool) -> tuple[str, Any, Any] | tuple[str, Any]:
     """Name, type and default of a form's field. A number stays in its JSON, so that it is exact."""
-    name, kind, _, hint = field
+    name, kind, hint = field.name, field.kind, field.type
     if isinstance(kind, Amount):
         number = Annotated[Raw, Meta(extra_json_schema=_number_schema(kind, is_optional=is_optional))]
         return (name, number | UnsetType, UNSET) if is_optional else (name, number)
@@ -85,6 +85,9 @@ def _form_field(field: Field, *, is_optional: bool) -> tuple[str, Any, Any] | tu
         hint = Annotated[str, schema(kind)]
     elif isinstance(kind, Accounts):
         hint = Annotated[list[str], schema(kind)]
+    if field.added is not None:
+        level, description = field.added
+        hint = Annotated[hint, Meta(description=f"{description} From feature level {level} on.")]
     return (name, hint | None, None) if is_optional else (name, hint)
 
 

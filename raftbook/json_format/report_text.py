@@ -500,8 +500,8 @@ class EventText:
         self._not_after = 0
         first: i64 = 0
         if number == NEW_ORDER and length >= _WITH_SPEND:
-            self._fields(out, COMMAND_SHAPES[number], 0, _SPEND_AT)
-            first = _SPEND_AT
+            self._fields(out, COMMAND_SHAPES[number], 0, _QUANTITY_AT)
+            first = _QUANTITY_AT
             if self.raw[self.at : self.at + 3] == b"\x92\x00\x00":
                 self.at += 3  # `spend` stands in place of the quantity [0, 0].
                 first += 1
@@ -546,7 +546,7 @@ _REASONS: Final[dict[bytes, bytes]] = {}
 _MOST_REASONS: Final = 1_000
 _REFUSAL: Final = SHAPES[Rejection]
 _DUPLICATE: Final = b',"duplicate":'
-_SPEND_AT: Final = NewOrder._fields.index("quantity")
+_QUANTITY_AT: Final = NewOrder._fields.index("quantity")
 _WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
 """The length of a refused order with `spend`, with its type."""
 _TIMES_PASSED: Final = (Reason.EXPIRED.value.encode(), Reason.SUBMISSION_EXPIRED.value.encode())

@@ -5,8 +5,8 @@ A field that does not apply is left out, such as the price of a market order.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from operator import attrgetter
+from collections.abc import Iterable, Mapping, Sequence
+from enum import IntEnum
 from typing import Any, Final
 
 import msgspec
@@ -19,13 +19,7 @@ from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Event, Indic
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import AccountRecord, BalanceRecord, Instrument, KeyRecord
 from raftbook.vocabulary.types import (
-    AccountStatus,
     Number,
-    OrderType,
-    Role,
-    SelfTradePrevention,
-    Side,
-    TimeInForce,
     TradingStatus,
 )
 
@@ -125,6 +119,7 @@ def report_to_json(
 
 # --- Commands --------------------------------------------------------------------------------------------------------
 
+_Number: Final[Any] = Number
 _OPERATIONS: Final = {command: op for op, command in COMMANDS.items()}
 
 
@@ -133,18 +128,15 @@ def command_to_json(command: Command) -> Json:
     json: Json = {} if isinstance(command, Malformed) else {"op": _OPERATIONS[type(command)]}
     for name, value in zip(command._fields, command, strict=True):
         if value is not None and value is not False:
-            convert = _CONVERTERS.get(type(value))
-            json[name] = value if convert is None else convert(value)
+            json[name] = _as_json(value)
     if "spend" in json:
         del json["quantity"]
     return json
 
 
-_CONVERTERS: Final[Mapping[type, Callable[[Any], str | list[str]]]] = {
-    tuple: list,
-    Number: number_text,
-    **dict.fromkeys(
-        (Side, OrderType, TimeInForce, TradingStatus, SelfTradePrevention, Role, AccountStatus), attrgetter("label")
-    ),
-}
-"""By the type of a value that is not plain JSON: the function that makes it so."""
+def _as_json(value: Any) -> object:
+    if isinstance(value, IntEnum):
+        return value.name.lower()
+    if type(value) is _Number:
+        return number_text(value)
+    return list(value) if isinstance(value, tuple) else value

@@ -15,7 +15,7 @@ from typing import Final
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.fields import DEFAULT_ACCOUNT
 from raftbook.json_format.typed.iso_times import parse_time
-from raftbook.json_format.typed.spellings import NUMBERS, field_named, value_of
+from raftbook.json_format.typed.spellings import INTEGERS, NUMBERS, field_named, value_of
 from raftbook.json_format.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, shown_mark
 from raftbook.order_files.lines import Line, command_line
 from raftbook.order_files.market_data import refuse_by_names
@@ -288,7 +288,7 @@ def _typed(field: str, text: str) -> object:
     """The value as JSON has it: some fields are numbers, true or false. Raises InvalidCommandError."""
     if field == "post_only":
         return {"true": True, "false": False}.get(text.casefold(), text)
-    if field == "order_id" and text.isdecimal():
+    if field in INTEGERS and text.isdecimal():
         return int(text)
     if field != "expire_time":
         return text

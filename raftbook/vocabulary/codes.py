@@ -24,6 +24,12 @@ MARKET: Final = 2
 STOP: Final = 3
 STOP_LIMIT: Final = 4
 
+ABOVE: Final = 1
+BELOW: Final = 2
+
+SAME_SIDE: Final = 1
+OTHER_SIDE: Final = 2
+
 GTC: Final = 1
 IOC: Final = 2
 FOK: Final = 3

@@ -16,6 +16,8 @@ from raftbook.vocabulary.cbor import ARRAY, load, write_head, write_item
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
     FIRST_LEVELS,
+    FROZEN_FIELDS,
+    TAIL,
     UNKNOWN_TYPE,
     Command,
     Malformed,
@@ -38,8 +40,6 @@ MAX_COMMAND_BYTES: Final = 512
 """A longer command is refused. The longest valid one, an `add_node`, has 480 bytes."""
 
 _MAX_COMMAND_DEPTH: Final = 4
-_WITH_SPEND: Final = 15
-"""The number of fields of a new order with `spend` and no later field."""
 _NO_QUANTITY: Final = [0, 0]
 COMMAND_FIELDS: Final = [() if kind is Malformed else fields_of(kind) for kind in COMMAND_CLASSES]
 """By the number of the command."""
@@ -139,6 +139,18 @@ def fault_of_form(kind: type[Command], count: int, feature_level: int) -> Malfor
     return None
 
 
+def fault_of_tail(order: Command) -> Malformed | None:
+    """Why the log cannot have the tail of this new order, whose values have the right types."""
+    fields: tuple[Any, ...] = order
+    for field, value in zip(TAIL, fields[FROZEN_FIELDS:], strict=True):
+        as_decoded = list(value) if isinstance(value, tuple) else getattr(value, "value", value)
+        try:
+            _read(field, as_decoded, [], NEWEST_LEVEL)
+        except _InvalidFieldError as error:
+            return Malformed(str(error))
+    return None
+
+
 def first_level(command: Command) -> int:
     """The feature level from which on the log can have this command."""
     for level in range(NEWEST_LEVEL, 2, -1):
@@ -155,13 +167,14 @@ class _InvalidFieldError(Exception):
 
 
 def _read(field: Field, value: object, values: list[object], feature_level: int) -> object:
-    name, kind, is_optional, _ = field
+    name, kind, is_optional = field.name, field.kind, field.is_optional
     if name == "order_id":
         # `values` begins with account, order_id and client_order_id.
         if (value is None) == (values[2] is None):
             raise _InvalidFieldError("exactly one of order_id and client_order_id must name the order")
         is_optional = is_optional and value is None
-    has_spend = len(values) == _WITH_SPEND or (len(values) > _WITH_SPEND and values[_WITH_SPEND - 1] is not None)
+    # `spend` is the last of the frozen fields.
+    has_spend = len(values) == FROZEN_FIELDS or (len(values) > FROZEN_FIELDS and values[FROZEN_FIELDS - 1] is not None)
     if name == "quantity" and has_spend:
         if value != _NO_QUANTITY:
             raise _InvalidFieldError("quantity must be [0, 0] in an order with spend")

@@ -12,11 +12,14 @@ price is on its tick.
 from __future__ import annotations
 
 from enum import Enum, auto
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple, TypeVar, cast, get_args
+
+from msgspec import defstruct
 
 from raftbook.vocabulary.fields import (
     ANY_NUMBER,
     Account,
+    Added,
     Address,
     Amount,
     Asset,
@@ -33,8 +36,12 @@ from raftbook.vocabulary.fields import (
     Reference,
     StatusAfterAuction,
     Symbol,
+    Text,
     Time,
     Timeout,
+    Whole,
+    Word,
+    fields_of,
 )
 from raftbook.vocabulary.types import (
     NEWEST_LEVEL,
@@ -42,6 +49,7 @@ from raftbook.vocabulary.types import (
     EventKind,
     Number,
     OrderType,
+    Peg,
     Role,
     SelfTradePrevention,
     Side,
@@ -93,6 +101,36 @@ class NewOrder(NamedTuple):
     spend: Annotated[Number, Amount("Instead of a quantity: how much to buy for, with the fee.", "100.00")] | None = (
         None
     )
+    # The tail. A new field goes at its end, and into the rows of the order types that allow it (types.ORDER_TYPES).
+    peg: (
+        Annotated[Peg, Word(Peg), Added(4, "Take the best price of this side of the book, once. A price is a limit.")]
+        | None
+    ) = None
+    peg_offset: Annotated[int, Whole(0, 100), Added(4, "With a peg: how many price levels to skip.")] | None = None
+
+
+FROZEN_FIELDS: Final = NewOrder._fields.index("spend") + 1
+"""So many fields of an order are read and written by hand, for speed. Their bytes never change."""
+TAIL: Final = fields_of(NewOrder)[FROZEN_FIELDS:]
+"""The later fields. Commands, events and snapshots have them at the end of an order, up to the last one that is set."""
+TAIL_LEVELS: Final = [field.added.level for field in TAIL if field.added is not None]
+assert len(TAIL_LEVELS) == len(TAIL), "a field of the tail names its feature level with Added"
+assert sorted(TAIL_LEVELS) == TAIL_LEVELS, "a new field goes at the end"
+assert all(field.is_optional and isinstance(field.kind, Text | Whole | Amount | Word) for field in TAIL)
+
+_Class = TypeVar("_Class", bound=type)
+
+
+def with_tail(struct: _Class) -> _Class:
+    """The msgspec struct with the fields of the tail after its own."""
+    tail = [(field.name, field.type | None, None) for field in TAIL]
+    namespace = {"__doc__": struct.__doc__}
+    longer = defstruct(struct.__name__, tail, bases=(struct,), module=struct.__module__, namespace=namespace)
+    return cast("_Class", longer)
+
+
+def without_tail(order: NewOrder) -> NewOrder:
+    return NewOrder._make((*order[:FROZEN_FIELDS], *[None] * len(TAIL)))
 
 
 class CancelOrder(NamedTuple):
@@ -401,6 +439,7 @@ TABLE: Final = (
     Row(22, "cancel_after", CancelAfter, 3, Role.TRADE, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
+assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
 
 COMMAND_CLASSES: Final[tuple[type[Command], ...]] = (Malformed, *(row.kind for row in TABLE))
 """By their number. Malformed stands only in events: it is never encoded as a command."""
@@ -410,7 +449,7 @@ FIRST_LEVELS: Final = {row.kind: row.level for row in TABLE if row.level > 1}
 OF_TRADERS: Final[tuple[type[Any], ...]] = tuple(row.kind for row in TABLE if row.role is Role.TRADE)
 
 FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
-    NewOrder: {10: 1, 14: 1, 15: 3},
+    NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},
     ReplaceOrder: {6: 1, 9: 1},
     AddInstrument: {6: 1, 13: 1, 19: 3},
 }

@@ -8,8 +8,18 @@ from __future__ import annotations
 from operator import index
 from typing import Any, Final, final
 
-from raftbook.vocabulary.command_bytes import COMMAND_FIELDS
-from raftbook.vocabulary.commands import COMMAND_CLASSES, CancelOrder, Command, Entry, Malformed, ReplaceOrder, Run
+from raftbook.vocabulary.command_bytes import COMMAND_FIELDS, fault_of_tail, field_count
+from raftbook.vocabulary.commands import (
+    COMMAND_CLASSES,
+    FROZEN_FIELDS,
+    CancelOrder,
+    Command,
+    Entry,
+    Malformed,
+    NewOrder,
+    ReplaceOrder,
+    Run,
+)
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Time, Whole, Word
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
 
@@ -46,6 +56,8 @@ def converted(command: Command) -> Command:
         result = _with_one_id(result)
     elif getattr(result, "spend", None) is not None and result.quantity != (0, 0):
         result = Malformed("quantity must be Number(0, 0) in an order with spend")
+    elif kind is NewOrder and field_count(result) > FROZEN_FIELDS:
+        result = fault_of_tail(result) or result
     typed: Command = result
     return typed
 

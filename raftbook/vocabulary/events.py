@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
-from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.commands import Command, with_tail
 from raftbook.vocabulary.fields import (
     Account,
     Asset,
@@ -49,6 +49,7 @@ from raftbook.vocabulary.types import (
 )
 
 
+@with_tail
 class OrderState(Struct, frozen=True, array_like=True, gc=False):
     """The state of an order. `quantity` is the sum of what was filled, what is left (`leaves_quantity`) and what was
     canceled.
@@ -56,6 +57,8 @@ class OrderState(Struct, frozen=True, array_like=True, gc=False):
     `notional` is the sum of price times quantity of its trades. Divided by `filled_quantity`, it is the average price.
     `price` is None for a market order and for a `stop`. `visible_quantity` is what is left without the hidden quantity
     of an iceberg order. A `day` order has an `expire_time` (ns) too.
+
+    It ends with the fields that `NewOrder` has after `spend`, such as `peg`, as they were entered.
     """
 
     order_id: OrderId

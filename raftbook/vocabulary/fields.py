@@ -110,6 +110,14 @@ class Accounts(NamedTuple):
 Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts
 
 
+class Added(NamedTuple):
+    """Follows the kind of a field in the tail of orders. `level` is the first feature level that has the field."""
+
+    level: int
+    description: str = ""
+    """For OpenAPI and the command line. An Amount has its own."""
+
+
 def schema(kind: Kind) -> Meta:
     """The JSON Schema of every kind but Amount and Flag, for msgspec. msgspec does not check values against it."""
     if isinstance(kind, Text):
@@ -199,6 +207,7 @@ class Field(NamedTuple):
     kind: Kind
     is_optional: bool
     type: Any
+    added: Added | None = None
 
 
 def fields_of(command: type) -> tuple[Field, ...]:
@@ -206,7 +215,11 @@ def fields_of(command: type) -> tuple[Field, ...]:
     found = []
     for name, declared in get_type_hints(command, include_extras=True).items():
         hint, is_optional = without_none(declared)
-        found.append(Field(name, _kind_of(hint), is_optional, hint))
+        kind, last = _kind_of(hint), getattr(hint, "__metadata__", (None,))[-1]
+        added = last if isinstance(last, Added) else None
+        if added is not None and isinstance(kind, Text | Whole):
+            hint = Annotated[hint, schema(kind)]
+        found.append(Field(name, kind, is_optional, hint, added))
     return tuple(found)
 
 

@@ -1,5 +1,7 @@
 """What a snapshot of the exchange holds, as types. A snapshot is nested lists, and each value is checked as it is read.
 
+The rows of records and orders take their fields from the declarations of those (records.py, events.py, commands.py).
+
 `Any` and `list[Any]` stand for lists that may be long. The engine reads their items one by one, so that other threads
 get their turn (turns.py).
 """
@@ -7,120 +9,99 @@ get their turn (turns.py).
 from __future__ import annotations
 
 import re
-from typing import Annotated, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar, get_args, get_type_hints
 
-from msgspec import UNSET, Meta, Struct, UnsetType, ValidationError, convert
+from msgspec import UNSET, Meta, Struct, UnsetType, ValidationError, convert, defstruct
 
-from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary import fields
+from raftbook.vocabulary.commands import TAIL, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
-from raftbook.vocabulary.events import Trade
-from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.events import Indication, OrderState, Trade
+from raftbook.vocabulary.fields import Accounts, Amount, Text, Unit, Whole, without_none
+from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord
 from raftbook.vocabulary.types import (
-    ADDRESS_PATTERN,
     ALL_ACCOUNTS,
-    CLIENT_ORDER_ID_PATTERN,
     IDENTIFIER_PATTERN,
-    INVITATION_PATTERN,
-    KEY_ID_PATTERN,
-    KEY_NAME_PATTERN,
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
     MOST_FEE,
     MOST_PERCENT,
-    NODE_ID_PATTERN,
-    PUBLIC_KEY_PATTERN,
-    SYMBOL_PATTERN,
-    AccountStatus,
     Number,
-    OrderStatus,
-    OrderType,
     Reason,
-    Role,
-    SelfTradePrevention,
-    Side,
-    TimeInForce,
     TradingStatus,
     TransferType,
 )
 
 PlainValue = int | str | bool | None | list["PlainValue"]
 
-
-def _matching(pattern: re.Pattern[str]) -> Meta:
-    return Meta(pattern=rf"\A(?:{pattern.pattern})\Z")
-
-
 Natural = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
 Positive = Annotated[int, Meta(ge=1, le=MAX_INTEGER)]
 _Decimals = Annotated[int, Meta(ge=0, le=MAX_DECIMALS)]
-_Percent = Annotated[int, Meta(ge=1, le=MOST_PERCENT)]
 _MakerFee = Annotated[int, Meta(ge=-MOST_FEE, le=MOST_FEE)]
 _TakerFee = Annotated[int, Meta(ge=0, le=MOST_FEE)]
 _AnyAmount = Annotated[int, Meta(ge=-MAX_INTEGER, le=MAX_INTEGER)]
-_DecimalNumber = tuple[Annotated[int, Meta(ge=-MAX_INTEGER, le=MAX_INTEGER)], _Decimals]
-_Identifier = Annotated[str, _matching(IDENTIFIER_PATTERN)]
-_ClientOrderId = Annotated[str, _matching(CLIENT_ORDER_ID_PATTERN)]
-_Symbol = Annotated[str, _matching(SYMBOL_PATTERN)]
+_DecimalNumber = tuple[_AnyAmount, _Decimals]
+_OF_UNITS: Final = {Unit.PERCENT: Annotated[int, Meta(ge=1, le=MOST_PERCENT)], Unit.FEE: _MakerFee}
+"""Numbers of all other units are above zero, unless a row says otherwise."""
 
 
-class InstrumentRow(NamedTuple):
-    """The fields of an Instrument. Those with a default are missing if none of them is set."""
-
-    symbol: _Symbol
-    price_decimals: _Decimals
-    quantity_decimals: _Decimals
-    tick_size: Positive
-    lot_size: Positive
-    min_quantity: Positive | None
-    max_quantity: Positive | None
-    min_notional: Positive | None
-    price_band: _Percent | None
-    market_protection: _Percent | None
-    max_open_orders: Positive | None
-    self_trade_prevention: SelfTradePrevention
-    base_asset: _Symbol | None = None
-    quote_asset: _Symbol | None = None
-    maker_fee: _MakerFee | None = None
-    taker_fee: _TakerFee | None = None
-    fee_account: _Identifier | None = None
-    max_notional: Positive | None = None
+def _matching(pattern: str) -> Meta:
+    return Meta(pattern=rf"\A(?:{pattern})\Z")
 
 
-class IndicationRow(NamedTuple):
-    """The fields of an Indication."""
-
-    price: Positive | None
-    quantity: Natural
-    imbalance_quantity: Natural
-    imbalance_side: Side | None
-
-
-class KeyRow(NamedTuple):
-    """The fields of a KeyRecord."""
-
-    key_id: Annotated[str, _matching(KEY_ID_PATTERN)]
-    name: Annotated[str, _matching(KEY_NAME_PATTERN)]
-    role: Role
-    accounts: Annotated[
-        tuple[Annotated[str, Meta(pattern=rf"\A(?:{IDENTIFIER_PATTERN.pattern}|\{ALL_ACCOUNTS})\Z")], ...],
-        Meta(max_length=MOST_ACCOUNTS_OF_KEY),
-    ]
-    public_key: Annotated[str, _matching(PUBLIC_KEY_PATTERN)]
-    created_at: Natural
-    revoked_at: Natural | None
+def _checked(declared: Any) -> Any:
+    """The type with which msgspec checks a field that is declared in this way (fields.py)."""
+    hint, is_optional = without_none(declared)
+    kind = getattr(hint, "__metadata__", (None,))[0]
+    if isinstance(kind, Text):
+        hint = Annotated[str, _matching(kind.pattern.pattern)]
+    elif isinstance(kind, Whole):
+        hint = Annotated[int, Meta(ge=kind.lowest, le=kind.highest)]
+    elif isinstance(kind, Unit):
+        hint = _OF_UNITS.get(kind, Positive)
+    elif isinstance(kind, Amount):
+        hint = _DecimalNumber  # A refused order may have any number.
+    elif isinstance(kind, Accounts):
+        account = Annotated[str, _matching(rf"{IDENTIFIER_PATTERN.pattern}|\{ALL_ACCOUNTS}")]
+        hint = Annotated[tuple[account, ...], Meta(max_length=MOST_ACCOUNTS_OF_KEY)]
+    elif kind is not None:
+        hint = get_args(hint)[0]
+    return hint | None if is_optional else hint
 
 
-class NodeRow(NamedTuple):
-    """The fields of a NodeRecord."""
+def _fields(record: type, **others: Any) -> dict[str, Any]:
+    """The checked type of each field, by its name. `others` replace some of them, or follow them."""
+    return {name: _checked(hint) for name, hint in get_type_hints(record, include_extras=True).items()} | others
 
-    node_id: Annotated[str, _matching(NODE_ID_PATTERN)]
-    peer_address: Annotated[str, _matching(ADDRESS_PATTERN)]
-    api_address: Annotated[str, _matching(ADDRESS_PATTERN)]
-    is_voter: bool
-    added_at: Natural
-    removed_at: Natural | None
-    invitation: Annotated[str, _matching(INVITATION_PATTERN)] | None
+
+def _tuple_row(record: type, optional: int = 0, **others: Any) -> Any:
+    """A record as a row. Its last `optional` fields may be missing."""
+    make: Any = NamedTuple
+    row = make(record.__name__, list(_fields(record, **others).items()))
+    row._field_defaults = dict.fromkeys(row._fields[len(row._fields) - optional :])
+    row.__new__.__defaults__ = (None,) * optional
+    return row
+
+
+if TYPE_CHECKING:
+    _Account: TypeAlias = str
+    _Asset: TypeAlias = str
+    _Symbol: TypeAlias = str
+    _Reference: TypeAlias = str
+    _Invitation: TypeAlias = str
+    InstrumentRow: TypeAlias = Instrument
+    IndicationRow: TypeAlias = Indication
+    KeyRow: TypeAlias = KeyRecord
+    NodeRow: TypeAlias = NodeRecord
+    AccountRow: TypeAlias = AccountRecord
+else:
+    _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
+    _Reference, _Invitation = map(_checked, (fields.Reference, fields.Invitation))
+    _SINCE_MONEY = len(Instrument._fields) - Instrument._fields.index("base_asset")
+    InstrumentRow = _tuple_row(Instrument, _SINCE_MONEY, taker_fee=_TakerFee | None)
+    IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
+    KeyRow, NodeRow, AccountRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord))
 
 
 class _Row(Struct, array_like=True, forbid_unknown_fields=True, gc=False):
@@ -138,62 +119,51 @@ class TermsRow(_Row):
     spend: Positive | UnsetType = UNSET
 
 
-class OrderRow(_Row):
-    """An order. `entered` are its first terms, once they have changed.
+def _order_fields(name: str, types: dict[str, Any], *optional: str) -> Any:
+    """A row of these fields that ends with the `optional` ones and then the tail. Both may be missing."""
+    last = [*optional, *(field.name for field in TAIL)]
+    first = [(field, hint) for field, hint in types.items() if field not in last]
+    return defstruct(name, [*first, *((field, types[field], None) for field in last)], bases=(_Row,))
 
-    While it is live, an order that is backed by money has its fees.
+
+_OF_ORDER: Final = _fields(
+    OrderState,
+    **dict.fromkeys(("order_id", "filled_quantity", "leaves_quantity", "notional", "visible_quantity"), Natural),
+    symbol=str,
+    entered=TermsRow | None,
+    maker_fee=_MakerFee | None,
+    taker_fee=_TakerFee | None,
+)
+_OrderFields: Any = _order_fields(
+    "OrderFields",
+    {name.replace("visible", "hidden"): hint for name, hint in _OF_ORDER.items()},
+    "maker_fee",
+    "taker_fee",
+)
+
+
+class OrderRow(_OrderFields):  # type: ignore[misc]
+    """An order: an OrderState with `hidden_quantity` in place of `visible_quantity`, and three fields before its tail.
+
+    `entered` are its first terms, if they differ. While it is live, an order that is backed by money has its fees.
     """
 
-    order_id: Natural
-    client_order_id: _ClientOrderId
-    account: _Identifier
-    symbol: str
-    side: Annotated[int, Meta(ge=1, le=len(Side))]
-    order_type: Annotated[int, Meta(ge=1, le=len(OrderType))]
-    time_in_force: Annotated[int, Meta(ge=1, le=len(TimeInForce))]
-    post_only: bool
-    price: Positive | None
-    quantity: Positive
-    filled_quantity: Natural
-    leaves_quantity: Natural
-    notional: Natural
-    status: Annotated[int, Meta(ge=1, le=len(OrderStatus))]
-    stop_price: Positive | None
-    display_quantity: Positive | None
-    hidden_quantity: Natural
-    expire_time: Natural | None
-    self_trade_prevention: Annotated[int, Meta(ge=1, le=len(SelfTradePrevention))]
-    entered: TermsRow | None
-    maker_fee: _MakerFee | UnsetType = UNSET
-    taker_fee: _TakerFee | UnsetType = UNSET
+
+_OF_REFUSED: Final = (
+    dict.fromkeys(("client_order_id", "account", "symbol", "side", "order_type", "time_in_force", "post_only"))
+    | {name: hint for name, hint in _fields(NewOrder).items() if name != "not_after"}
+    | {"not_after": Natural, "reason": Reason, "detail": str | None}
+)
+_RefusedFields: Any = _order_fields("RefusedFields", _OF_REFUSED, "spend")
 
 
-class RefusedOrderRow(_Row):
+class RefusedOrderRow(_RefusedFields):  # type: ignore[misc]
     """A refused new order: its fields, and the answer. `not_after` is the log time until which it is remembered."""
-
-    client_order_id: _ClientOrderId
-    account: _Identifier
-    symbol: _Symbol
-    side: Side
-    order_type: OrderType
-    time_in_force: TimeInForce
-    post_only: bool
-    price: _DecimalNumber | None
-    quantity: _DecimalNumber
-    stop_price: _DecimalNumber | None
-    display_quantity: _DecimalNumber | None
-    expire_time: Natural | None
-    self_trade_prevention: SelfTradePrevention | None
-    not_after: Natural
-    reason: Reason
-    detail: str | None
-    spend: _DecimalNumber | UnsetType = UNSET
 
     def content(self) -> NewOrder:
         """The fields of the order, without `not_after`."""
-        fields = {name: value for name in NewOrder._fields if (value := getattr(self, name)) is not UNSET}
-        numbers = {name: Number(*value) for name, value in fields.items() if isinstance(value, tuple)}
-        return NewOrder(**fields | numbers | {"not_after": None})
+        values: list[Any] = [getattr(self, name) for name in NewOrder._fields]
+        return NewOrder._make([Number(*v) if isinstance(v, tuple) else v for v in values])._replace(not_after=None)
 
 
 class BookRow(_Row):
@@ -215,7 +185,7 @@ class BookRow(_Row):
 class AssetRow(NamedTuple):
     """The fields of an AssetRecord, and the deposits minus the withdrawals, in units of the asset."""
 
-    asset: _Symbol
+    asset: _Asset
     decimals: _Decimals
     came_in: _AnyAmount
 
@@ -223,8 +193,8 @@ class AssetRow(NamedTuple):
 class BalanceRow(NamedTuple):
     """What an account has of an asset, in units of the asset. What it holds follows from its orders."""
 
-    account: _Identifier
-    asset: _Symbol
+    account: _Account
+    asset: _Asset
     balance: _AnyAmount
     credit_limit: Natural
 
@@ -233,17 +203,9 @@ class OwnFeesRow(NamedTuple):
     """The fees of one account in an instrument."""
 
     symbol: _Symbol
-    account: _Identifier
+    account: _Account
     maker_fee: _MakerFee
     taker_fee: _TakerFee
-
-
-class AccountRow(NamedTuple):
-    """The fields of an AccountRecord."""
-
-    account: _Identifier
-    status: AccountStatus
-    cancel_at: Natural | None
 
 
 class AnsweredTransfer(NamedTuple):
@@ -252,12 +214,12 @@ class AnsweredTransfer(NamedTuple):
     Copies have the same fields up to `to_account`. The amount is in lowest terms.
     """
 
-    account: _Identifier
-    reference: _ClientOrderId
+    account: _Account
+    reference: _Reference
     op: TransferType
-    asset: _Symbol
+    asset: _Asset
     amount: _DecimalNumber
-    to_account: _Identifier | None
+    to_account: _Account | None
     time: Natural
     reason: Reason | None = None
     detail: str | None = None
@@ -304,7 +266,7 @@ class ExchangeRow(_Row):
     api_keys: tuple[Positive, list[KeyRow]] | UnsetType = UNSET
     nodes: list[NodeRow] | UnsetType = UNSET
     money: MoneyRow | UnsetType = UNSET
-    old_invitations: list[tuple[Annotated[str, _matching(INVITATION_PATTERN)], Natural]] | UnsetType = UNSET
+    old_invitations: list[tuple[_Invitation, Natural]] | UnsetType = UNSET
 
 
 class TradesRow(_Row):
@@ -315,16 +277,24 @@ class TradesRow(_Row):
 
 
 _T = TypeVar("_T")
+_LEAST: Final[dict[type, int]] = {
+    row: len(row.__struct_fields__) - len(row.__struct_defaults__) for row in (OrderRow, RefusedOrderRow)
+}
 
 
 def read_row(kind: type[_T], data: object) -> _T:
     """Raises ValueError, which names the field that is wrong."""
+    names: Any = getattr(kind, "__struct_fields__", None) or getattr(kind, "_fields", ())
     try:
-        return convert(data, kind)
+        row = convert(data, kind)
     except ValidationError as error:
         place = re.search(r"\$\[(\d+)\]", str(error))
-        field = f"{[*kind.__annotations__][int(place[1])]}: " if place else ""
+        field = f"{names[int(place[1])]}: " if place else ""
         raise ValueError(f"snapshot: {field}{error}") from error
+    values: Any = data
+    if values[-1] is None and len(values) > _LEAST.get(kind, len(names)):
+        raise ValueError(f"snapshot: {names[len(values) - 1]}: it is the last field and null, so it must be left out")
+    return row
 
 
 def write_row(kind: type[Struct], values: list[PlainValue]) -> list[PlainValue]:

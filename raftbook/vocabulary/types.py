@@ -7,9 +7,14 @@ from __future__ import annotations
 
 import re
 from enum import IntEnum, StrEnum
-from typing import Final, NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.vocabulary import codes
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from mypy_extensions import i64
 
 MAX_INTEGER: Final = 2**63 - 1
 """Every integer of the engine fits a signed 64-bit field. A command that needs a larger one is refused."""
@@ -169,6 +174,45 @@ class TimeInForce(_LabelledEnum):
     FOK = codes.FOK
     DAY = codes.DAY
     GTD = codes.GTD
+
+
+@final
+class OrderTypeRow:
+    """What an order of one type must have, and what it may have besides. Every order has a quantity.
+
+    `time_in_force` is its default in JSON. `trigger` says where the last trade must be, seen from the stop price, to
+    trigger a buy. A sell looks the other way. It is NONE for an order that arrives at once.
+    """
+
+    def __init__(self, required: str, allowed: str, time_in_force: TimeInForce, trigger: i64) -> None:
+        self.fields = frozenset(f"{required} {allowed} expire_time self_trade_prevention".split())
+        """Both the required and the allowed ones."""
+        self.time_in_force = time_in_force
+        self.trigger = trigger
+        self.has_price = "price" in required.split()
+        self.is_stop = trigger != codes.NONE
+        assert self.is_stop == ("stop_price" in required.split()), "a stop price needs a direction"
+
+
+ORDER_TYPES: Final = {
+    OrderType.LIMIT: OrderTypeRow("price", "post_only display_quantity peg peg_offset", TimeInForce.GTC, codes.NONE),
+    OrderType.MARKET: OrderTypeRow("", "spend", TimeInForce.IOC, codes.NONE),
+    OrderType.STOP: OrderTypeRow("stop_price", "", TimeInForce.GTC, codes.ABOVE),
+    OrderType.STOP_LIMIT: OrderTypeRow("price stop_price", "display_quantity", TimeInForce.GTC, codes.ABOVE),
+}
+_ROWS: Final = [ORDER_TYPES[order_type] for order_type in OrderType]
+LAST_ORDER_TYPE: Final[i64] = len(_ROWS)
+
+
+def row_of(order_type: i64) -> OrderTypeRow:
+    return _ROWS[order_type - 1]
+
+
+class Peg(_LabelledEnum):
+    """The side of the book from which an order takes its price."""
+
+    SAME_SIDE = codes.SAME_SIDE
+    OTHER_SIDE = codes.OTHER_SIDE
 
 
 class SelfTradePrevention(_LabelledEnum):
@@ -357,3 +401,8 @@ class Number(NamedTuple):
             mantissa //= 10
             decimals -= 1
         return Number(mantissa, decimals)
+
+
+def with_lowest_terms(fields: Iterable[object]) -> list[object]:
+    """These fields of an order, with each number in lowest terms."""
+    return [Number(field[0], field[1]).in_lowest_terms() if isinstance(field, tuple) else field for field in fields]

@@ -31,8 +31,8 @@ from raftbook.engine import (
     Trade,
     TransferEvent,
 )
+from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.types import DAY_NS, FEE_DECIMALS, PERCENT_DECIMALS, AccountStatus, EventKind
-from tests.support.sample_orders import later_fields
 
 
 def render_execution(exchange: Exchange, execution: Execution) -> list[str]:
@@ -150,7 +150,8 @@ def render_order(exchange: Exchange, order: OrderState) -> str:
         leaves += f" ({_quantity(exchange, symbol, order.visible_quantity)} visible)"
     if order.self_trade_prevention is not SelfTradePrevention.NONE:
         terms.append(order.self_trade_prevention.label)
-    terms += [f"{name}={value}" for name, value in later_fields(order).items() if value is not None]
+    tail = {field.name: getattr(order, field.name) for field in TAIL}
+    terms += [f"{name}={getattr(value, 'label', value)}" for name, value in tail.items() if value is not None]
     return (
         f"{order.account} {order.client_order_id} (#{order.order_id}) {' '.join(terms)}"
         f", filled {_quantity(exchange, symbol, order.filled_quantity)} for {order.notional}"

@@ -41,6 +41,8 @@ from raftbook.engine import (
     Uncross,
     Withdraw,
 )
+from raftbook.vocabulary.commands import TAIL
+from raftbook.vocabulary.fields import Amount, Field, Whole, Word
 from raftbook.vocabulary.types import DAY_NS
 
 if TYPE_CHECKING:
@@ -212,8 +214,14 @@ def _new_order(
         _optional(named, "display", _number),
         _optional(named, "expire", parse_time),
         _optional(named, "stp", MODES.__getitem__),
-        **{name: named.pop(name) for name in NewOrder._fields if name in named},
+        **{field.name: _of_tail(field, named.pop(field.name)) for field in TAIL if field.name in named},
     )
+
+
+def _of_tail(field: Field, text: str) -> object:
+    if isinstance(field.kind, Word):
+        return field.kind.labels[text]
+    return {Whole: int, Amount: _number}.get(type(field.kind), str)(text)
 
 
 def _optional(named: dict[str, str], name: str, parse: Callable[[str], Value]) -> Value | None:

@@ -21,6 +21,7 @@ from raftbook.engine import (
     TradingStatus,
     invariants,
 )
+from raftbook.engine.state.order import Tail
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.records import AccountRecord, NodeRecord
 from raftbook.vocabulary.types import DAY_NS
@@ -120,6 +121,8 @@ class TestCheck:
             ("order('carol', 'stop').quantity = order('carol', 'stop').leaves_quantity = 2**62", "the notional fits"),
             ("order('alice', 'dark').price = 101", "prices are on the tick"),
             ("order('alice', 'dark').quantity = order('alice', 'dark').leaves_quantity = 6", "multiples of the lot"),
+            ("order('alice', 'stop').tail = Tail([1])", "its type allows the fields of its tail"),
+            ("order('alice', 'plain').tail = Tail([1])", "the feature level has the fields of its tail"),
             # Hidden quantity.
             ("order('alice', 'iceberg').hidden_quantity = -1", "what is hidden is part of the leaves"),
             ("order('alice', 'iceberg').hidden_quantity = 17", "what is hidden is part of the leaves"),
@@ -279,7 +282,7 @@ class TestCheck:
             "TimeInForce": TimeInForce,
             "TradingStatus": TradingStatus,
         }
-        exec(broken, names)
+        exec(broken, names | {"Tail": Tail})
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exchange.check()
 

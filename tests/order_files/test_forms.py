@@ -35,6 +35,11 @@ def read(
     return [json.loads(line.text) for line in lines if line.text], reader.notes
 
 
+def test_a_table_can_have_the_fields_in_the_tail_of_orders():
+    commands, _ = read("Symbol,Side,Qty,Peg,Peg Offset\nACME,Buy,100,same_side,2\n")
+    assert (commands[0]["peg"], commands[0]["peg_offset"]) == ("same_side", 2)
+
+
 @pytest.mark.parametrize("text", [JSON_LINES, TABLE], ids=["json", "table"])
 @pytest.mark.parametrize(
     "save",

@@ -2,7 +2,24 @@
 
 from __future__ import annotations
 
+from raftbook.vocabulary.commands import TAIL
+from raftbook.vocabulary.fields import Amount, Whole, Word
+from raftbook.vocabulary.types import Number
+
 ACME = {"symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0, "tick_size": "0.01", "lot_size": "1"}
+
+
+def a_whole_tail():
+    """A valid value for each field in the tail of orders."""
+    return {field.name: _example(field.kind) for field in TAIL}
+
+
+def _example(kind):
+    if isinstance(kind, Word):
+        return kind.members[-1]
+    if isinstance(kind, Whole):
+        return kind.highest
+    return Number(15, 1) if isinstance(kind, Amount) else kind.example
 
 
 def order(client_order_id="a1", **fields):
@@ -19,9 +36,3 @@ def order(client_order_id="a1", **fields):
 
 def sell(client_order_id="b1", **fields):
     return order(client_order_id, account="bob", side="sell", **fields)
-
-
-def later_fields(state):
-    """The fields of an OrderState after `self_trade_prevention`, so that a new one needs no change in the tests."""
-    names = state.__struct_fields__
-    return {name: getattr(state, name) for name in names[names.index("self_trade_prevention") + 1 :]}

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
+    TAIL,
     AddAsset,
     AddInstrument,
     AddNode,
@@ -32,6 +33,7 @@ from raftbook.vocabulary.commands import (
     Uncross,
     Withdraw,
 )
+from raftbook.vocabulary.fields import Amount, Whole, Word
 from raftbook.vocabulary.types import (
     MAX_DECIMALS,
     MAX_INTEGER,
@@ -92,9 +94,20 @@ orders_by_quantity = with_any_of(
     expire_time=optional_times,
     self_trade_prevention=self_trade_preventions,
 )
-new_orders = orders_by_quantity | st.builds(
+orders_without_tail = orders_by_quantity | st.builds(
     lambda order, spend: order._replace(quantity=Number(0, 0), spend=spend), orders_by_quantity, numbers
 )
+
+
+def values_of(kind):
+    if isinstance(kind, Word):
+        return st.sampled_from(kind.members)
+    if isinstance(kind, Whole):
+        return st.integers(kind.lowest, kind.highest)
+    return numbers if isinstance(kind, Amount) else st.from_regex(kind.pattern, fullmatch=True)
+
+
+new_orders = with_any_of(orders_without_tail, **{field.name: st.none() | values_of(field.kind) for field in TAIL})
 cancel_orders = st.builds(
     lambda account, name, late: CancelOrder(account, *name, late), identifiers, order_names, not_after
 )

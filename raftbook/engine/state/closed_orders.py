@@ -98,7 +98,10 @@ class ClosedOrders:
         self._out.truncate(0)
         if order.entered is not None:
             self.entered_terms[order.order_id] = order.entered
-        order.listing.closed_net_quantity += order.filled_quantity if order.side == BUY else -order.filled_quantity
+        if order.side == BUY:
+            order.listing.closed_net_quantity += order.filled_quantity
+        else:
+            order.listing.closed_net_quantity -= order.filled_quantity
         account = order.account
         queue = self._put(order.order_id, account.name, account.closed_orders, order.client_order_id, closed)
         if len(queue) > self.most:
@@ -119,7 +122,7 @@ class ClosedOrders:
         fields: list[PlainValue] = decode_plain(closed)
         entered = self.entered_terms.get(cast("int", fields[0]))
         if len(fields) > _ENTERED:
-            fields[_ENTERED:_ENTERED] = [None, None]  # Newer fields stand after the fees, which it does not have.
+            fields[_ENTERED:_ENTERED] = [None, None]  # The tail stands after the fees, which it does not have.
         fields.insert(_ENTERED, None if entered is None else entered.row())
         return fields
 

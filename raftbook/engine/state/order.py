@@ -12,17 +12,22 @@ from librt.strings import BytesWriter, write_i32_be
 
 from raftbook.engine.state.amounts import product_fits
 from raftbook.engine.state.listing import Balance, Fees
-from raftbook.vocabulary.codes import NONE, OPEN, UNTRIGGERED, or_none
+from raftbook.vocabulary.codes import ABOVE, BELOW, BUY, NONE, OPEN, UNTRIGGERED, or_none
+from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.event_bytes import (
     FALSE,
     NIL,
     TRUE,
     array_head,
     decode_order,
+    decode_plain,
+    encode_plain,
+    without_unset,
     write_integer,
     write_text_bytes,
 )
 from raftbook.vocabulary.snapshot_rows import TermsRow
+from raftbook.vocabulary.types import row_of, with_lowest_terms
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -33,20 +38,47 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
 
 
-_HEAD: Final = array_head(19)
+_FROZEN_FIELDS: Final = 19
+"""The fields of an OrderState before its tail."""
+_HEAD: Final = array_head(_FROZEN_FIELDS)
+_TAIL_NAMES: Final = [field.name for field in TAIL]
 _BEFORE_TWO_NILS: Final = [bytes((word, NIL, NIL)) for word in range(0x80)]
 _AFTER_NIL: Final = [bytes((NIL, word)) for word in range(0x80)]
 """A word is a number of one byte."""
 
 
 @final
+class Tail:
+    """The later fields of an order (commands.TAIL) as they were entered, with numbers in lowest terms. None changes.
+
+    `fields` has those that are set, by name. `plain` has all up to the last of those, and `text` their bytes in events.
+    `head` begins an order with this tail. It is as long as that of any other order.
+    """
+
+    __slots__ = ("fields", "head", "plain", "text")
+
+    def __init__(self, values: list[object]) -> None:
+        self.fields = {_TAIL_NAMES[at]: value for at, value in enumerate(values) if value is not None}
+        self.plain: list[PlainValue] = decode_plain(encode_plain(values))
+        self.text = b"".join([encode_plain(value) for value in values])
+        self.head = array_head(_FROZEN_FIELDS + len(values))
+
+
+def tail_of(order: object) -> Tail | None:
+    """The tail of a NewOrder or an OrderRow. None if none of its fields is set."""
+    values = without_unset([getattr(order, name) for name in _TAIL_NAMES], 0)
+    return Tail(with_lowest_terms(values)) if values else None
+
+
+@final
 class Terms:
     """What an order asks for. `expire_time` is log time, ns.
 
-    If the order was entered with `spend` (in units of the quote asset), `quantity` follows from that.
+    If the order was entered with `spend` (in units of the quote asset), `quantity` follows from that. If the engine
+    has worked out a term of a new order, `entered` has the terms as they were entered.
     """
 
-    __slots__ = ("display_quantity", "expire_time", "price", "quantity", "spend", "stop_price")
+    __slots__ = ("display_quantity", "entered", "expire_time", "price", "quantity", "spend", "stop_price")
 
     def __init__(self, price: i64, quantity: i64, stop_price: i64, display_quantity: i64, expire_time: i64) -> None:
         self.price = price
@@ -55,6 +87,11 @@ class Terms:
         self.display_quantity = display_quantity
         self.expire_time = expire_time
         self.spend: i64 = NONE
+        self.entered: Terms | None = None
+
+    def keep_as_entered(self) -> None:
+        self.entered = Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
+        self.entered.spend = self.spend
 
     def row(self) -> list[PlainValue]:
         """The terms in a snapshot."""
@@ -87,6 +124,7 @@ class OrderRequest:
         "self_trade_prevention",
         "side",
         "symbol",
+        "tail",
         "time_in_force",
     )
 
@@ -98,6 +136,7 @@ class OrderRequest:
         self.time_in_force: i64 = NONE
         self.post_only = False
         self.self_trade_prevention: i64 = NONE
+        self.tail: Tail | None = None
 
 
 @final
@@ -142,6 +181,7 @@ class Order:
         "side",
         "status",
         "stop_price",
+        "tail",
         "text",
         "time_in_force",
     )
@@ -162,10 +202,13 @@ class Order:
         self.display_quantity = terms.display_quantity
         self.expire_time = terms.expire_time
         prevention = request.self_trade_prevention
-        self.self_trade_prevention = listing.self_trade_prevention if prevention == NONE else prevention
+        if prevention == NONE:
+            prevention = listing.self_trade_prevention
+        self.self_trade_prevention = prevention
+        self.tail = request.tail
         self.text = b""
         self.names_end: i64 = 0
-        self.entered: Terms | None = None
+        self.entered = terms.entered
         self.closed: bytes | None = None
         self.fees = None if listing.settlement is None else listing.settlement.fees_of(account.name)
         self.held: i64 = 0
@@ -181,9 +224,6 @@ class Order:
         self.next: Order | None = None
         # Compiled, attributes that are set after the first call of a method would be checked at each use.
         self.renew_text()
-        if terms.spend != NONE:
-            self.entered = self.terms()
-            self.entered.spend = terms.spend
 
     @property
     def symbol(self) -> str:
@@ -193,6 +233,14 @@ class Order:
     def is_live(self) -> bool:
         """Whether it has not ended yet."""
         return self.status in (OPEN, UNTRIGGERED)
+
+    @property
+    def trigger(self) -> i64:
+        """Of a stop: whether it waits for a last trade ABOVE or BELOW its stop price."""
+        of_buy = row_of(self.order_type).trigger
+        if self.side == BUY:
+            return of_buy
+        return ABOVE + BELOW - of_buy
 
     def fill(self, price: i64, quantity: i64) -> None:
         self.filled_quantity += quantity
@@ -229,6 +277,7 @@ class Order:
             and request.time_in_force == self.time_in_force
             and request.post_only == self.post_only
             and (listing.self_trade_prevention if prevention == NONE else prevention) == self.self_trade_prevention
+            and (b"" if request.tail is None else request.tail.text) == (b"" if self.tail is None else self.tail.text)
         )
 
     def terms(self) -> Terms:
@@ -250,7 +299,10 @@ class Order:
             self.side << 24 | self.order_type << 16 | self.time_in_force << 8 | (TRUE if self.post_only else FALSE)
         )
         out.truncate(0)
-        out.write(_HEAD)
+        if self.tail is None:
+            out.write(_HEAD)
+        else:
+            out.write(self.tail.head)
         write_integer(out, self.order_id)
         write_text_bytes(out, self.client_order_id)
         out.write(self.account.text)
@@ -291,6 +343,8 @@ class Order:
             write_integer(out, self.leaves_quantity - self.hidden_quantity)
             write_integer(out, self.expire_time)
             write_integer(out, self.self_trade_prevention)
+        if self.tail is not None:
+            out.write(self.tail.text)
 
     def row(self) -> list[PlainValue]:
         """The order in a snapshot."""
@@ -317,8 +371,12 @@ class Order:
             self.self_trade_prevention,
             None if entered is None else entered.row(),
         ]
-        fees = self.fees
-        return values if fees is None or not self.is_live else [*values, fees.maker, fees.taker]
+        fees, tail = self.fees, self.tail
+        if fees is not None and self.is_live:
+            values += [fees.maker, fees.taker]
+        elif tail is not None:
+            values += [None, None]
+        return values if tail is None else values + tail.plain
 
     def state(self) -> OrderState:
         """The order as it stands, for whoever reads it."""
@@ -472,13 +530,14 @@ class Account:
 def order_of(row: OrderRow, request: OrderRequest, listing: Listing, account: Account) -> Order:
     """An order from a snapshot: `request` enters it again. The invariants check its terms when all is restored."""
     request.client_order_id = row.client_order_id.encode()
-    request.side = row.side
-    request.order_type = row.order_type
-    request.time_in_force = row.time_in_force
+    request.side = int(row.side)
+    request.order_type = int(row.order_type)
+    request.time_in_force = int(row.time_in_force)
     request.post_only = row.post_only
-    request.self_trade_prevention = row.self_trade_prevention
+    request.self_trade_prevention = int(row.self_trade_prevention)
+    request.tail = tail_of(row)
     order = Order(row.order_id, account, request, listing, terms_of(row))
-    order.status = row.status
+    order.status = int(row.status)
     order.filled_quantity = row.filled_quantity
     order.leaves_quantity = row.leaves_quantity
     order.notional = row.notional

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final, final
 from raftbook.engine.state.listing import Listing
 from raftbook.engine.state.order import PriceLevel
 from raftbook.engine.state.ranks import Ranks
-from raftbook.vocabulary.codes import BUY, NONE, SELL, TRADING, UNTRIGGERED, or_none
+from raftbook.vocabulary.codes import ABOVE, BUY, NONE, SELL, TRADING, UNTRIGGERED, or_none
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.execution import ChangeRecorder, Touched
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
@@ -232,9 +232,9 @@ class OrderBook:
         """What an order of this side trades with."""
         return self.asks if side == BUY else self.bids
 
-    def stops_of(self, side: i64) -> Ladder:
-        """Where a stop of this side waits for its price."""
-        return self.buy_stops if side == BUY else self.sell_stops
+    def stops_of(self, trigger: i64) -> Ladder:
+        """Where a stop waits for a last trade ABOVE or BELOW its price."""
+        return self.buy_stops if trigger == ABOVE else self.sell_stops
 
     def untouched(self) -> Touched:
         """The book as it is now, with no events and no changes."""
@@ -263,7 +263,7 @@ class OrderBook:
     def withdraw(self, order: Order) -> None:
         """Remove a waiting order from the book or from the stops. An iceberg hides nothing then. O(log levels)."""
         if order.status == UNTRIGGERED:
-            self.stops_of(order.side).remove(order)
+            self.stops_of(order.trigger).remove(order)
         else:
             self.side_of(order.side).remove(order)
             order.hidden_quantity = 0

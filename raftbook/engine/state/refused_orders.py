@@ -41,10 +41,12 @@ from typing import TYPE_CHECKING, Protocol
 
 from sortedcontainers import SortedDict
 
+from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.types import with_lowest_terms
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raftbook.vocabulary.commands import NewOrder
     from raftbook.vocabulary.types import Reason
 
 
@@ -164,13 +166,4 @@ class RefusedOrders:
 
 def content_of(command: NewOrder) -> NewOrder:
     """What copies of an order have in common: no `not_after`, numbers in lowest terms. O(1)."""
-    price, stop_price, display_quantity = command.price, command.stop_price, command.display_quantity
-    spend = command.spend
-    return command._replace(
-        price=None if price is None else price.in_lowest_terms(),
-        quantity=command.quantity.in_lowest_terms(),
-        not_after=None,
-        stop_price=None if stop_price is None else stop_price.in_lowest_terms(),
-        display_quantity=None if display_quantity is None else display_quantity.in_lowest_terms(),
-        spend=None if spend is None else spend.in_lowest_terms(),
-    )
+    return NewOrder._make(with_lowest_terms(command._replace(not_after=None)))

@@ -8,6 +8,8 @@
     replace order  88 01 04  account order_id client_order_id price quantity not_after
                    8b 01 04  … stop_price display_quantity expire_time
 
+These forms are frozen. A longer new order has a tail (vocabulary/commands.py), which the general decoder reads.
+
 A price or quantity is a mantissa with the number of its decimals. Whatever is missing is NONE, or "" for a text.
 """
 
@@ -15,9 +17,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from raftbook.engine.state.order import OrderRequest, Terms
-from raftbook.vocabulary import decode_command
+from raftbook.engine.state.order import OrderRequest, Terms, tail_of
+from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import (
+    ARRAY,
     FALSE,
     HEAD_SIZES,
     NULL,
@@ -29,10 +32,25 @@ from raftbook.vocabulary.cbor import (
     head_at,
     size_of_string,
 )
-from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
+from raftbook.vocabulary.codes import (
+    BUY,
+    CANCEL_ORDER,
+    DECREMENT_AND_CANCEL,
+    GTC,
+    GTD,
+    LIMIT,
+    NEW_ORDER,
+    NO_PREVENTION,
+    NONE,
+    REPLACE_ORDER,
+    SELL,
+)
+from raftbook.vocabulary.command_bytes import COMMAND_VERSION
+from raftbook.vocabulary.commands import FIELD_COUNTS, FROZEN_FIELDS, NewOrder, without_tail
 from raftbook.vocabulary.types import (
     CLIENT_ORDER_IDS,
     IDENTIFIERS,
+    LAST_ORDER_TYPE,
     MAX_DECIMALS,
     MAX_INTEGER,
     SYMBOL_PATTERN,
@@ -49,9 +67,18 @@ if TYPE_CHECKING:
 OTHER: Final = 0
 """The number of a command that is not about one order: it becomes an object (commands.py)."""
 
+# The first byte of each frozen form: an array of version, type and so many fields.
+_SHORT_ORDER: Final = ARRAY + 2 + 10
+_LONG_ORDER: Final = ARRAY + 2 + 14
+_SPENDING_ORDER: Final = ARRAY + 2 + 15
+_CANCEL: Final = ARRAY + 2 + 4
+_SHORT_REPLACE: Final = ARRAY + 2 + 6
+_LONG_REPLACE: Final = ARRAY + 2 + 9
+_SPEND_LEVEL: Final[i64] = FIELD_COUNTS[NewOrder][FROZEN_FIELDS]
+
 _MOST_NAMES: Final = 10_000
 """So many combinations of names are remembered."""
-_NUMBER: Final = 0x82
+_NUMBER: Final = ARRAY + 2
 _NO_QUANTITY: Final = b"\x82\x00\x00"
 _INTEGER_64: Final = 0x1B
 _NO_WORD: Final = "a number that stands for no word"
@@ -136,7 +163,7 @@ class Request(OrderRequest):
         self.quantity: i64 = NONE
         self.quantity_decimals: i64 = 0
         self.has_later_terms = False
-        """Whether it has a stop price, a display quantity, an expire time or `spend`, or may have one."""
+        """Whether it has a stop price, a display quantity, an expire time, `spend` or a tail, or may have one."""
         self.stop_price: i64 = NONE
         self.stop_price_decimals: i64 = 0
         self.display_quantity: i64 = NONE
@@ -166,25 +193,43 @@ class Request(OrderRequest):
         self.original = original
         if self.has_later_terms:
             self._forget_later_terms()
-        if end - begin < 4 or raw[begin + 1] != 1:
+        if end - begin < 4:
             return OTHER
-        length: i64 = raw[begin]
+        if raw[begin + 1] != COMMAND_VERSION:
+            return self._read_other_form()
+        form: i64 = raw[begin]
         number: i64 = raw[begin + 2]
-        if number == NEW_ORDER and (length in (0x8C, 0x90) or (length == 0x91 and self.feature_level > 2)):
-            at = self._read_new_order(raw, begin + 3, length)
-        elif number == CANCEL_ORDER and length == 0x86:
+        if number == NEW_ORDER and (
+            form in (_SHORT_ORDER, _LONG_ORDER) or (form == _SPENDING_ORDER and self.feature_level >= _SPEND_LEVEL)
+        ):
+            at = self._read_new_order(raw, begin + 3, form)
+        elif number == CANCEL_ORDER and form == _CANCEL:
             at = self._read_not_after(raw, self._read_order_name(raw, begin + 3))
-        elif number == REPLACE_ORDER and length in (0x88, 0x8B):
-            at = self._read_replace_order(raw, begin + 3, length)
+        elif number == REPLACE_ORDER and form in (_SHORT_REPLACE, _LONG_REPLACE):
+            at = self._read_replace_order(raw, begin + 3, form)
         else:
-            return OTHER
+            return self._read_other_form()
         if at != end:
             raise ValueError("the command is cut short, or bytes follow it")
         return number
 
+    def _read_other_form(self) -> i64:
+        """Of the commands that have none of the frozen forms, only a new order with a tail is read here."""
+        raw, begin = self.raw, self.begin
+        if raw[begin + HEAD_SIZES[raw[begin]] + 1] != NEW_ORDER:
+            return OTHER
+        command = self.command()
+        if not isinstance(command, NewOrder):
+            return OTHER
+        frozen = encode_command(without_tail(command))
+        self._read_new_order(frozen, 3, frozen[0])
+        self.has_later_terms = True
+        self.tail = tail_of(command)
+        return NEW_ORDER
+
     # These methods read from `at` on, and return where they ended.
 
-    def _read_new_order(self, raw: bytes, at: i64, length: i64) -> i64:
+    def _read_new_order(self, raw: bytes, at: i64, form: i64) -> i64:
         size: i64 = SHORT_TEXT_SIZES[raw[at]]
         if size == 0:
             size = size_of_string(raw, at, TEXT)
@@ -192,12 +237,12 @@ class Request(OrderRequest):
         self.side = side = raw[at]
         self.order_type = order_type = raw[at + 1]
         self.time_in_force = time_in_force = raw[at + 2]
-        if not (1 <= side <= 2 and 1 <= order_type <= 4 and 1 <= time_in_force <= 5):
+        if not (BUY <= side <= SELL and LIMIT <= order_type <= LAST_ORDER_TYPE and GTC <= time_in_force <= GTD):
             raise ValueError(_NO_WORD)
         self.price = self._number(raw, at + 3, 1)
         self.price_decimals = self.number_decimals
-        if length == 0x91:
-            self._pass_over_quantity()
+        if form == _SPENDING_ORDER:
+            self._pass_over_quantity(raw)
         else:
             self.quantity = self._number(raw, self.at, 1)
             self.quantity_decimals = self.number_decimals
@@ -208,14 +253,14 @@ class Request(OrderRequest):
         if flag not in (FALSE, TRUE):
             raise ValueError("neither true nor false")
         at = self._read_not_after(raw, self.at + 1)
-        if length == 0x8C:
+        if form == _SHORT_ORDER:
             return at
         at = self._read_later_terms(raw, at, 1)
         if raw[at] != NULL:
             self.self_trade_prevention = raw[at]
-            if not 1 <= self.self_trade_prevention <= 5:
+            if not NO_PREVENTION <= self.self_trade_prevention <= DECREMENT_AND_CANCEL:
                 raise ValueError(_NO_WORD)
-        if length == 0x90:
+        if form == _LONG_ORDER:
             if self.self_trade_prevention == NONE and self._has_no_later_terms():
                 raise ValueError("the long form of an order without later fields")
             return at + 1
@@ -225,20 +270,20 @@ class Request(OrderRequest):
             raise ValueError("the longest form of an order without `spend`")
         return self.at
 
-    def _pass_over_quantity(self) -> None:
-        if self.raw[self.at : self.at + 3] != _NO_QUANTITY:
+    def _pass_over_quantity(self, raw: bytes) -> None:
+        if raw[self.at : self.at + 3] != _NO_QUANTITY:
             raise ValueError("an order with `spend` has the quantity [0, 0]")
         self.at += 3
         self.quantity = NONE
 
-    def _read_replace_order(self, raw: bytes, at: i64, length: i64) -> i64:
+    def _read_replace_order(self, raw: bytes, at: i64, form: i64) -> i64:
         self.time_in_force = NONE
         self.price = self._number(raw, self._read_order_name(raw, at), 1)
         self.price_decimals = self.number_decimals
         self.quantity = self._number(raw, self.at, 0)
         self.quantity_decimals = self.number_decimals
         at = self._read_not_after(raw, self.at)
-        if length > 0x88:
+        if form == _LONG_REPLACE:
             at = self._read_later_terms(raw, at, 0)
             if self._has_no_later_terms():
                 raise ValueError("the long form of a replace without later fields")
@@ -272,6 +317,9 @@ class Request(OrderRequest):
     def _forget_later_terms(self) -> None:
         self.has_later_terms = False
         self.stop_price = self.display_quantity = self.expire_time = self.self_trade_prevention = self.spend = NONE
+        self.terms.stop_price = self.terms.display_quantity = self.terms.spend = NONE
+        self.tail = None
+        self.terms.entered = None
 
     def _has_no_later_terms(self) -> bool:
         return self.stop_price == NONE and self.display_quantity == NONE and self.expire_time == NONE

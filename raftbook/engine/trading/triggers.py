@@ -26,7 +26,7 @@ def await_trigger(stop: Order, book: OrderBook) -> None:
     """Let a stop wait for its price, behind those that wait for the same. O(log stop prices)."""
     book.last_arrival += 1
     stop.arrival = book.last_arrival
-    book.stops_of(stop.side).add_at(stop.stop_price, stop)
+    book.stops_of(stop.trigger).add_at(stop.stop_price, stop)
 
 
 def run_elected_stops(book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:

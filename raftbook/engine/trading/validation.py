@@ -4,7 +4,7 @@ Each function returns the terms to carry out, or a `Refusal`, and changes nothin
 the behavior, since the first that fails names the reason:
 
 1. shape: the fields go together (`invalid_order`);
-2. time: it has not expired already (`expired`);
+2. time: it has not expired already (`expired`); and the level that a peg names exists (`no_liquidity`);
 3. precision, tick, lot and 64 bits of each number, never rounded;
 4. an iceberg's tip against its quantity;
 5. range: price times quantity, and all that would wait at the price, fit 64 bits (`out_of_range`);
@@ -12,7 +12,7 @@ the behavior, since the first that fails names the reason:
 7. `post_only`: it would trade now;
 8. money: what it would hold is free (`insufficient_funds`).
 
-orders.py has the checks before these: repeated submission, lateness, symbol, trading status.
+order_commands.py has the checks before these: repeated submission, lateness, symbol, trading status.
 """
 
 from __future__ import annotations
@@ -30,33 +30,34 @@ from raftbook.vocabulary.codes import (
     FOK,
     GTD,
     IOC,
-    LIMIT,
-    MARKET,
     NONE,
+    SAME_SIDE,
     SELL,
-    STOP,
-    STOP_LIMIT,
     TRADING,
     UNTRIGGERED,
 )
 from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.types import (
     DAY_NS,
     MAX_INTEGER,
     MOST_TIPS,
+    ORDER_TYPES,
     Number,
     OrderType,
     Reason,
+    row_of,
 )
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.listing import Listing, Settlement
-    from raftbook.engine.state.order import Order
+    from raftbook.engine.state.order import Order, Tail
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.request import Request
+    from raftbook.vocabulary.types import OrderTypeRow
 
 _INVALID: Final = -3
 """Instead of a number of units: the number cannot be given in them."""
@@ -64,10 +65,14 @@ _INVALID: Final = -3
 
 def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, time: i64) -> Terms | Refusal:
     """The terms of the new order. `time` is log time, ns. O(1)."""
-    misshapen = _shape_of_new_order(request, book.listing)
+    row = row_of(request.order_type)
+    misshapen = _shape_of_new_order(request, row, book.listing)
     if misshapen is not None:
         return misshapen
-    terms = _terms_of_request(request, book.listing, time)
+    if request.tail is None:
+        terms = _terms_of_request(request, book.listing, time)
+    else:
+        terms = _terms_with_tail(request, request.tail, book, time)
     if not isinstance(terms, Terms):
         return terms
     if request.spend != NONE:
@@ -79,21 +84,18 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
         refusal = _tip_too_small(terms.display_quantity, quantity, named=True)
         if refusal is not None:
             return refusal
-    could_wait = (
-        book.phase != TRADING
-        or terms.stop_price != NONE
-        or (request.order_type == LIMIT and request.time_in_force not in (IOC, FOK))
-    )
+    meets_book_at_price = row.has_price and not row.is_stop
+    could_wait = book.phase != TRADING or row.is_stop or (row.has_price and request.time_in_force not in (IOC, FOK))
     if price != NONE:
         # The notional of an order without a price is checked as it trades, and the level of a stop when it rests.
         if not product_fits(price, quantity, 0):
             return _NOTIONAL_TOO_LARGE
-        if request.order_type == LIMIT and could_wait:
+        if meets_book_at_price and could_wait:
             level = book.side_of(request.side).level_at(price)
             if level is not None and not level.has_room_for(quantity):
                 return _LEVEL_FULL
     if book.listing.is_limited:
-        refusal = beyond_limits(book, price, quantity, book.phase == TRADING and request.order_type == LIMIT)
+        refusal = beyond_limits(book, price, quantity, book.phase == TRADING and meets_book_at_price)
         if refusal is None and could_wait and registry.has_too_many_open(request.account, book.symbol):
             refusal = _TOO_MANY_OPEN
         if refusal is not None:
@@ -110,8 +112,9 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
 def _terms_of_request(request: Request, listing: Listing, time: i64) -> Terms | Refusal:
     """In units, and on tick and lot. They are `request.terms`, and so those of the next command later."""
     terms = request.terms
-    terms.stop_price = terms.display_quantity = terms.spend = NONE
-    terms.expire_time = _end_of_day(time) if request.time_in_force == DAY else request.expire_time
+    terms.expire_time = request.expire_time
+    if request.time_in_force == DAY:
+        terms.expire_time = _end_of_day(time)
     if terms.expire_time != NONE and terms.expire_time <= time:
         return _EXPIRED
     terms.price = _units(request.price, request.price_decimals, listing.price_decimals, listing.tick_size)
@@ -135,6 +138,26 @@ def _terms_of_request(request: Request, listing: Listing, time: i64) -> Terms | 
     return terms
 
 
+def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
+    """As `_terms_of_request`, with the rules of the fields in the tail. O(`peg_offset`)."""
+    peg, offset = tail.fields.get("peg"), tail.fields.get("peg_offset")
+    if peg is None and offset is not None:
+        return _invalid("peg_offset needs a peg")
+    terms = _terms_of_request(request, book.listing, time)
+    if peg is None or (not isinstance(terms, Terms) and terms.reason is Reason.EXPIRED):
+        return terms
+    side = book.side_of(request.side) if peg == SAME_SIDE else book.opposite_of(request.side)
+    skipped: int = offset if isinstance(offset, int) else 0
+    if len(side.levels) <= skipped:
+        return _NO_LEVEL_TO_PEG
+    if isinstance(terms, Terms):
+        terms.keep_as_entered()
+        price = list(side.best_levels(skipped + 1))[skipped].price
+        if terms.price == NONE or (price < terms.price if request.side == BUY else price > terms.price):
+            terms.price = price
+    return terms
+
+
 def _set_quantity_for_spend(request: Request, book: OrderBook, terms: Terms) -> Refusal | None:
     """The largest quantity that the order can buy for `spend`. O(levels that it would trade with)."""
     settlement = book.listing.settlement
@@ -150,6 +173,7 @@ def _set_quantity_for_spend(request: Request, book: OrderBook, terms: Terms) -> 
         return _ONE_LOT_COSTS_MORE if is_short else _NOBODY_SELLS
     terms.quantity = quantity
     terms.spend = spend
+    terms.keep_as_entered()
     return None
 
 
@@ -336,6 +360,9 @@ _WOULD_TRADE: Final = Refusal(
 
 
 _NOBODY_SELLS: Final = Refusal(Reason.NO_LIQUIDITY, "there is no order to buy from")
+_NO_LEVEL_TO_PEG: Final = Refusal(
+    Reason.NO_LIQUIDITY, "the book has no such price level to peg to; lower peg_offset, or enter a price without peg"
+)
 _ONE_LOT_COSTS_MORE: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "one lot costs more than spend")
 
 
@@ -343,44 +370,58 @@ def _label(order_type: int) -> str:
     return OrderType(order_type).label
 
 
-def _shape_of_new_order(request: Request, listing: Listing) -> Refusal | None:
+def _not_allowed(tail: Tail, row: OrderTypeRow) -> Refusal | None:
+    for name in tail.fields:
+        if name not in row.fields:
+            types = [order_type.label for order_type, other in ORDER_TYPES.items() if name in other.fields]
+            return _invalid(f"only a {alternatives(types)} order has a {name}")
+    return None
+
+
+def _shape_of_new_order(request: Request, row: OrderTypeRow, listing: Listing) -> Refusal | None:
+    """The words of these refusals and their sequence are part of the digest."""
     order_type, time_in_force = request.order_type, request.time_in_force
     if request.spend != NONE:
-        if listing.settlement is None or order_type != MARKET or request.side == SELL:
+        if listing.settlement is None or "spend" not in row.fields or request.side == SELL:
             return _invalid("spend needs a market order that buys, in an instrument with assets")
         if request.spend <= 0:
             return _invalid("spend must be above zero")
     elif request.quantity <= 0:
         return _invalid("quantity must be above zero")
-    if order_type in (LIMIT, STOP_LIMIT):
+    if row.has_price:
         if request.price == NONE:
-            return _invalid(f"a {_label(order_type)} order needs a price")
-        if request.price <= 0:
+            if not is_pegged(request):
+                return _invalid(f"a {_label(order_type)} order needs a price")
+        elif request.price <= 0:
             return _invalid("price must be above zero")
     elif request.price != NONE:
         return _invalid(f"a {_label(order_type)} order has no price; enter a limit or stop_limit order to set one")
-    may_rest = request.price != NONE and time_in_force not in (IOC, FOK)
-    if order_type in (LIMIT, MARKET):
+    may_rest = row.has_price and time_in_force not in (IOC, FOK)
+    if not row.is_stop:
         if request.stop_price != NONE:
             return _invalid("only a stop or stop_limit order has a stop_price")
     elif request.stop_price == NONE:
         return _invalid(f"a {_label(order_type)} order needs a stop_price")
     elif request.stop_price <= 0:
         return _invalid("stop_price must be above zero")
-    elif order_type == STOP and request.side == BUY and listing.settlement is not None:
+    elif not row.has_price and request.side == BUY and listing.settlement is not None:
         return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
     elif time_in_force == FOK:
         return _invalid("a stop cannot be fok; enter it as ioc, which trades what it can when it is elected")
-    if request.post_only and not (may_rest and order_type == LIMIT):
+    if request.post_only and not (may_rest and "post_only" in row.fields):
         return _invalid("post_only needs a limit order that may rest: time_in_force gtc, day or gtd")
     if request.display_quantity != NONE:
-        if not may_rest:
+        if not (may_rest and "display_quantity" in row.fields):
             return _invalid("display_quantity needs an order with a price that may rest: time_in_force gtc, day or gtd")
         if request.display_quantity <= 0:
             return _invalid("display_quantity must be above zero")
     if (request.expire_time != NONE) is not (time_in_force == GTD):
         return _invalid("expire_time goes with time_in_force gtd, and gtd needs one")
-    return None
+    return None if request.tail is None else _not_allowed(request.tail, row)
+
+
+def is_pegged(request: Request) -> bool:
+    return request.tail is not None and "peg" in request.tail.fields
 
 
 def _shape_of_replace(request: Request, order: Order) -> Refusal | None:

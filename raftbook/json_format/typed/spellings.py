@@ -12,6 +12,8 @@ import msgspec
 from raftbook.json_format.typed.currency_signs import split_signs
 from raftbook.json_format.typed.iso_times import parse_time
 from raftbook.json_format.typed.typed_numbers import CURRENCY_SIGNS, read_number, shown_mark
+from raftbook.vocabulary.commands import TAIL, NewOrder
+from raftbook.vocabulary.fields import Amount, Whole, fields_of
 
 _OTHER_NAMES: Final[Mapping[str, str]] = {
     "op": "operation",
@@ -31,6 +33,7 @@ _OTHER_NAMES: Final[Mapping[str, str]] = {
     "self_trade_prevention": "self_trade_prevention_mode",
     "order_id": "",
     "not_after": "",
+    **{field.name: "" for field in TAIL},
 }
 _OTHER_VALUES: Final[Mapping[str, Mapping[str, str]]] = {
     "op": {"new": "n new_order place", "cancel": "cancel_order delete", "replace": "amend modify replace_order"},
@@ -49,8 +52,9 @@ _OTHER_VALUES: Final[Mapping[str, Mapping[str, str]]] = {
         "gtd": "good_till_date 6",
     },
 }
-NUMBERS: Final = frozenset({"price", "quantity", "spend", "stop_price", "display_quantity"})
+NUMBERS: Final = frozenset(field.name for field in fields_of(NewOrder) if isinstance(field.kind, Amount))
 """The fields that hold a decimal number."""
+INTEGERS: Final = frozenset({"order_id", *(field.name for field in TAIL if isinstance(field.kind, Whole))})
 
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 """Control characters, except for tabs and line ends, which cells of a table may have."""

@@ -24,6 +24,7 @@ from raftbook.vocabulary.types import (
     Number,
     OrderStatus,
     OrderType,
+    Peg,
     Reason,
     SelfTradePrevention,
     Side,
@@ -44,7 +45,7 @@ def judge_new_order(records: FundedRecords, book: NaiveBook, command: NewOrder) 
     )
     if book.status is TradingStatus.AUCTION and not is_stop:
         may_wait = command.time_in_force is not TimeInForce.FOK and not command.post_only and not costs_what_it_finds
-        refuse_unless(may_wait, Reason.INSTRUMENT_IN_AUCTION)
+        refuse_unless(may_wait and command.peg is None, Reason.INSTRUMENT_IN_AUCTION)
     _refuse_bad_shape(command)
     refuse_unless(not (costs_what_it_finds and is_stop), Reason.INVALID_ORDER)
     refuse_unless(command.spend is None or costs_what_it_finds, Reason.INVALID_ORDER)
@@ -60,7 +61,10 @@ def judge_new_order(records: FundedRecords, book: NaiveBook, command: NewOrder) 
         expire_time=expire_time,
         fees=money.fees_of(book, command.account),
     )
+    pegged = [] if command.peg is None else [_pegged_price(book, command)]
     _set_terms(order, command, book.instrument)
+    if pegged:
+        order.price = (min if order.buys else max)(pegged if order.price is None else [*pegged, order.price])
     needed = None
     if command.spend is not None:
         needed = money.units(book.instrument.quote_asset or "", command.spend)
@@ -101,7 +105,9 @@ def _refuse_bad_shape(command: NewOrder) -> None:
     lasts = command.time_in_force in LASTING
     for holds in (
         *(number is None or number.mantissa > 0 for number in (command.price, amount, command.stop_price)),
-        (command.price is not None) == has_price,
+        (command.price is not None) == has_price or command.peg is not None,
+        command.peg is None or command.order_type is OrderType.LIMIT,
+        command.peg_offset is None or command.peg is not None,
         (command.stop_price is not None) == is_stop,
         (command.expire_time is not None) == (command.time_in_force is TimeInForce.GTD),
         not is_stop or command.time_in_force is not TimeInForce.FOK,
@@ -140,6 +146,13 @@ def _set_terms(order: NaiveOrder, command: NewOrder | ReplaceOrder, instrument: 
         order.display_quantity = _quantity(instrument, command.display_quantity) or None
     if command.expire_time is not None:
         order.expire_time = command.expire_time
+
+
+def _pegged_price(book: NaiveBook, command: NewOrder) -> int:
+    of_buyers = (command.side is Side.BUY) == (command.peg is Peg.SAME_SIDE)
+    prices = sorted({order.limit for order in book.resting if order.buys == of_buyers}, reverse=of_buyers)
+    refuse_unless((command.peg_offset or 0) < len(prices), Reason.NO_LIQUIDITY)
+    return prices[command.peg_offset or 0]
 
 
 def _price(instrument: Instrument, number: Number) -> int:

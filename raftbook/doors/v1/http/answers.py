@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_type_hints
 
 from msgspec import UNSET, Struct, UnsetType
 
-from raftbook.json_format.answers import Candle, DecimalText, Digest, Level, Report, StatusWord
-from raftbook.vocabulary.fields import Count, Index, Symbol, Time
+from raftbook.json_format.answers import Candle, DecimalText, Digest, Level, Report, StatusWord, struct_of
+from raftbook.node.status import NodeStatus, PeerStatus
+from raftbook.vocabulary.fields import Count, Index, Symbol, Time, without_none
 
 
 class IndexedDigest(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -23,60 +24,45 @@ class HmacSecret(Struct, kw_only=True, forbid_unknown_fields=True):
     hmac_secret: str
 
 
-class Node(Struct, kw_only=True, forbid_unknown_fields=True):
-    """The status of a node. If its history fails, `history_fault` says why. Otherwise it is None."""
-
-    node_id: str
-    cluster: str
-    cluster_id: str | UnsetType | None = UNSET
-    kept_out: dict[str, str] | UnsetType = UNSET
-    role: Literal["leader", "candidate", "follower", "learner", "observer"]
-    leader: str | None
-    term: Index
-    commit_index: Index
-    applied_index: Index
-    last_index: Index
-    durable_index: Index
-    base_index: Index
-    digest: Digest
-    intake_items: Index
-    connected_peers: list[str]
-    ready: bool
-    draining: bool
-    storage_full: bool
-    storage_free_bytes: Index
-    longest_stall_ms: float
-    clock_ahead_s: float | UnsetType = UNSET
-    log_time_ahead_s: float | UnsetType = UNSET
-    history_fault: str | UnsetType | None = UNSET
-    digest_at: IndexedDigest | UnsetType = UNSET
-    state_digest: IndexedDigest | UnsetType = UNSET
+def _status_fields(status: type, later: str, **others: Any) -> dict[str, tuple[Any, bool]]:
+    """The fields of a status in JSON, and `others` that replace or follow them. Those of `later` may be missing."""
+    in_json = {int: Index, tuple[str, ...]: list[str]}
+    types = {}
+    for name, declared in get_type_hints(status).items():
+        hint, may_be_null = without_none(declared)
+        hint = Digest if name == "digest" else in_json.get(hint, hint)
+        types[name] = hint | None if may_be_null else hint
+    return {name: (hint, name in later.split()) for name, hint in (types | others).items()}
 
 
-class Peer(Struct, kw_only=True, forbid_unknown_fields=True):
-    """One node as the answering node sees it. Figures are None if the answering node has not heard from it.
+if TYPE_CHECKING:
+    Node: TypeAlias = Struct
+    Peer: TypeAlias = Struct
+else:
+    Node = struct_of(
+        "Node",
+        _status_fields(
+            NodeStatus,
+            later="cluster_id kept_out clock_ahead_s log_time_ahead_s history_fault digest_at state_digest",
+            role=Literal["leader", "candidate", "follower", "learner", "observer"],
+            cluster_id=str | None,
+            kept_out=dict[str, str],
+            digest_at=IndexedDigest,
+            state_digest=IndexedDigest,
+        ),
+        "The status of a node. If its history fails, `history_fault` says why. Otherwise it is None.",
+    )
+    Peer = struct_of(
+        "Peer",
+        _status_fields(
+            PeerStatus, later="clock_ahead_s release newest_level is_voter", newest_level=Count | None, lag=Index | None
+        ),
+        """One node as the answering node sees it. Figures are None if the answering node has not heard from it.
 
-    `release` is what it runs, and `newest_level` the newest feature level that it knows. `is_voter` says whether it
-    should vote. It gets its vote when it has caught up.
-    """
-
-    id: str
-    peer_address: str
-    api_address: str
-    reachable: bool
-    role: str | None
-    term: Index | None
-    commit_index: Index | None
-    applied_index: Index | None
-    digest_index: Index | None
-    digest: Digest | None
-    storage_full: bool | None
-    heard_s_ago: float | None
-    clock_ahead_s: float | UnsetType | None = UNSET
-    release: str | UnsetType | None = UNSET
-    newest_level: Count | UnsetType | None = UNSET
-    is_voter: bool | UnsetType = UNSET
-    lag: Index | None
+        `release` is what it runs, and `newest_level` the newest feature level that it knows. `is_voter` says whether it
+        should vote. It gets its vote when it has caught up.
+        """,
+    )
 
 
 class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
