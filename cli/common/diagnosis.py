@@ -41,7 +41,7 @@ async def reasons_of_absence(cluster: Mapping[str, Any]) -> dict[str, str]:
 async def _probe(address: str) -> str:
     import asyncio
 
-    from raftbook.client.reasons import reason_of
+    from raftbook.client.transport.reasons import reason_of
 
     host, _, port = address.rpartition(":")
     try:

@@ -18,13 +18,9 @@ types of documents.py. A report with `status` "rejected" is a normal answer. An 
     session.py          order entry over a WebSocket
     feed.py             a feed that survives the failure of its node
     local_book.py       an order book built from a feed
-    nodes.py            PURE: the URLs of the known nodes, and the one in use
-    http.py             requests to one node, and reads from any that answers
-    stream_connection.py    one WebSocket to one node
     verification.py     checks that all nodes hold the same state
     histories.py        what the history of each node covers, and checksums of it
-    reasons.py          explains why a connection failed
-    authentication.py   API keys: a bearer token, or a signature on each request; the cluster's time
+    transport/          the known nodes, connections to them, and authentication
 
 Errors, all in raftbook/errors.py: UnreachableError (no node answers; nothing was sent), OutcomeUnknownError (commands
 have no definite answer; submit orders again with the same client order ids), ProblemError (the node refused).
@@ -43,11 +39,11 @@ if TYPE_CHECKING:
     from raftbook.client.documents import *  # noqa: F403 (its types, which __all__ names)
     from raftbook.client.feed import Feed
     from raftbook.client.histories import NodeHistory
-    from raftbook.client.http import Answer
     from raftbook.client.local_book import Level, LiveBook, LocalBook, Top
-    from raftbook.client.nodes import DEFAULT_URL
     from raftbook.client.session import DEFAULT_WAIT_S, Session
     from raftbook.client.tables import Table
+    from raftbook.client.transport.answers import Answer
+    from raftbook.client.transport.nodes import DEFAULT_URL
     from raftbook.client.verification import NodeDigests, Verification
 
 __all__ = [
@@ -101,7 +97,7 @@ __all__ = [
     "connect",
 ]
 
-_MODULES: Final = ("client", "documents", "tables", "nodes", "http", "local_book", "verification", "blocking")
+_MODULES: Final = ("client", "documents", "tables", "transport.nodes", "local_book", "verification", "blocking")
 """Where these names can be found. `client` comes first, since most programs need it and no other."""
 
 

@@ -19,16 +19,17 @@ from raftbook.client.arguments import (
     texts,
     times,
 )
-from raftbook.client.authentication import Authenticator
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
-from raftbook.client.http import Answer, HttpExchange, document_of, documents_of, read_anywhere
 from raftbook.client.local_book import LiveBook
-from raftbook.client.nodes import Nodes, checked_urls_of, is_https, urls_of_members
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING, Session
-from raftbook.client.stream_connection import Encoding, Streams
 from raftbook.client.submitting import Delivery, Submitting, with_not_after
-from raftbook.client.tables import BookTable, Table
+from raftbook.client.tables import BookTable, Table, documents_of
+from raftbook.client.transport.answers import Answer, document_of
+from raftbook.client.transport.authentication import Authenticator
+from raftbook.client.transport.http import HttpExchange, read_anywhere
+from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
+from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
 from raftbook.errors import ConfigError, ProblemError
 from raftbook.security.tls import client_context

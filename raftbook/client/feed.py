@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import TYPE_CHECKING, Final, Self, cast
 
-from raftbook.client.nodes import another_may_serve, asked_pause_s, may_serve_later
-from raftbook.client.stream_connection import (
+from raftbook.client.transport.nodes import another_may_serve, asked_pause_s, may_serve_later
+from raftbook.client.transport.stream_connection import (
     FELL_BEHIND,
     StreamConnection,
     StreamEndedError,

@@ -5,23 +5,26 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple, Protocol
 
 import msgspec
 
-from raftbook.client.http import COMPLETE_HEADER
+from raftbook.client.transport.answers import COMPLETE_HEADER, Answer
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.history.extent import Span, without
 from raftbook.vocabulary.types import MAX_INTEGER
-
-if TYPE_CHECKING:
-    from raftbook.client.client import RaftbookClient
 
 Indexes = tuple[int, int]
 """A range of log indexes: the first and the last."""
 
 _CHECKSUM_WAIT_S: Final = 60.0
 _NOT_FOUND: Final = 404
+
+
+class Reader(Protocol):
+    """What this file uses of a RaftbookClient."""
+
+    async def get(self, path: str, parameters: Mapping[str, str], *, wait_s: float) -> Answer: ...
 
 
 class NodeHistory(NamedTuple):
@@ -114,11 +117,11 @@ class _History(msgspec.Struct):
     checksum: Checksum | None = None
 
 
-async def ask_histories(nodes: Mapping[str, RaftbookClient], *, at_least: int, wait_s: float) -> list[NodeHistory]:
+async def ask_histories(nodes: Mapping[str, Reader], *, at_least: int, wait_s: float) -> list[NodeHistory]:
     """Asks each node through its own client. Its history has `wait_s` to reach log index `at_least`."""
     parameters = {"at_least": str(at_least), "wait_s": str(wait_s)}
 
-    async def ask(node_id: str, node: RaftbookClient) -> NodeHistory:
+    async def ask(node_id: str, node: Reader) -> NodeHistory:
         try:
             try:
                 answer = await node.get("/v1/history", parameters, wait_s=2 * wait_s)
@@ -141,7 +144,7 @@ async def ask_histories(nodes: Mapping[str, RaftbookClient], *, at_least: int, w
     return await asyncio.gather(*(ask(node_id, node) for node_id, node in nodes.items()))
 
 
-async def ask_checksums(nodes: Mapping[str, RaftbookClient], part: Indexes) -> list[dict[str, Checksum]]:
+async def ask_checksums(nodes: Mapping[str, Reader], part: Indexes) -> list[dict[str, Checksum]]:
     """For each piece of `part`, the checksums by node. Each node reads the whole part from its disk.
 
     Raises the errors of a read.

@@ -9,19 +9,25 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from raftbook.client.arguments import CommandLike, as_document, check_commands, named_order_ids
 from raftbook.client.submitting import is_definite
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
-    from raftbook.client.client import RaftbookClient
     from raftbook.client.documents import Report
 
 _COLLECT_WAIT_S: Final = 5.0
+
+
+class Submitter(Protocol):
+    """What a pipeline uses of a RaftbookClient."""
+
+    async def submit_once(self, commands: Sequence[CommandLike], *, busy_timeout_s: float) -> list[Report]: ...
+    async def collect(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]: ...
 
 
 @dataclass(slots=True)
@@ -34,7 +40,7 @@ class _Batch:
 class Pipeline:
     """Sends up to `batch` commands in a request, and has up to `window` in flight. See RaftbookClient.pipeline."""
 
-    def __init__(self, client: RaftbookClient, *, window: int, batch: int, stall_timeout_s: float) -> None:
+    def __init__(self, client: Submitter, *, window: int, batch: int, stall_timeout_s: float) -> None:
         if not 1 <= batch <= window:
             raise ValueError(f"batch: expected a number from 1 to window ({window}); got {batch}")
         self._client = client

@@ -17,9 +17,15 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
-from raftbook.client.nodes import asked_pause_s, may_have_been_taken, may_serve_later
-from raftbook.client.stream_connection import StreamConnection, StreamEndedError, Streams, pause, problem_of_message
 from raftbook.client.submitting import ATTEMPT_WAIT_S, Delivery, is_definite, may_be_repeated, with_not_after
+from raftbook.client.transport.nodes import asked_pause_s, may_have_been_taken, may_serve_later
+from raftbook.client.transport.stream_connection import (
+    StreamConnection,
+    StreamEndedError,
+    Streams,
+    pause,
+    problem_of_message,
+)
 from raftbook.errors import BusyError, ProblemError, UnreachableError
 
 if TYPE_CHECKING:

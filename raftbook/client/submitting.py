@@ -27,8 +27,16 @@ from typing import TYPE_CHECKING, Final, cast
 import msgspec
 
 from raftbook.client.arguments import named_order_ids
-from raftbook.client.http import Answer, HttpExchange, LostAnswerError, documents_of, unexpected_answer
-from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, is_wrong_cluster, may_have_been_taken
+from raftbook.client.tables import documents_of
+from raftbook.client.transport.answers import Answer, unexpected_answer
+from raftbook.client.transport.http import HttpExchange, LostAnswerError
+from raftbook.client.transport.nodes import (
+    Nodes,
+    another_may_serve,
+    failure_of_all,
+    is_wrong_cluster,
+    may_have_been_taken,
+)
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.json_format import value_of_field
 from raftbook.json_format.fields import MAX_VALID_FOR_S

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from typing import Any, Final, Generic, TypeVar
 
+from raftbook.client.transport.answers import COMPLETE_HEADER, Answer, unexpected_answer
+
 _T = TypeVar("_T")
 
 MOST_SHOWN: Final = 50
@@ -96,3 +98,13 @@ def _html(names: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
 
 def _shown(value: object) -> str:
     return "" if value is None else escape(str(value))
+
+
+def documents_of(answer: Answer) -> Table[Any]:
+    """The document of an answer, which is a list of objects. Raises ProblemError if it is not."""
+    if not isinstance(answer.document, list) or not all(isinstance(one, dict) for one in answer.document):
+        raise unexpected_answer(answer.url, 200)
+    documents = Table(answer.document)
+    if COMPLETE_HEADER in answer.headers:
+        documents.complete_from = int(answer.headers[COMPLETE_HEADER])
+    return documents

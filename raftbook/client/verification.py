@@ -11,15 +11,15 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self, TypeVar
 
 import msgspec
 
-from raftbook.client.histories import NodeHistory, ask_checksums, ask_histories, shared_parts, unfinished
+from raftbook.client.histories import NodeHistory, Reader, ask_checksums, ask_histories, shared_parts, unfinished
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
-    from raftbook.client.client import RaftbookClient
+    from raftbook.client.documents import Cluster, Node
 
 HISTORY_WAIT_S: Final = 10.0
 """How long `verify` waits for histories that are catching up."""
@@ -90,13 +90,26 @@ class _Node(msgspec.Struct):
     kept_out: dict[str, str] = {}
 
 
-def clients_of(client: RaftbookClient, nodes: Iterable[Mapping[str, Any]]) -> dict[str, RaftbookClient]:
+class Client(Reader, Protocol):
+    """What this file uses of a RaftbookClient."""
+
+    @property
+    def url(self) -> str: ...
+    def at(self, url: str) -> Self: ...
+    async def cluster(self) -> Cluster: ...
+    async def node(self, *, digest_at: int | None, state_digest: bool) -> Node: ...
+
+
+_C = TypeVar("_C", bound=Client)
+
+
+def clients_of(client: _C, nodes: Iterable[Mapping[str, Any]]) -> dict[str, _C]:
     """By node id, a client that talks only to that node. `nodes` are from `client.cluster()`."""
     scheme = client.url.partition("://")[0]
     return {node["id"]: client.at(f"{scheme}://{node['api_address']}") for node in nodes}
 
 
-async def verify(client: RaftbookClient) -> Verification:
+async def verify(client: Client) -> Verification:
     """Asks every node for its applied index, then for its digests and its history at the lowest of these."""
     nodes = clients_of(client, (await client.cluster())["nodes"])
     found = await asyncio.gather(*(_ask(node_id, node) for node_id, node in nodes.items()))
@@ -114,7 +127,7 @@ async def verify(client: RaftbookClient) -> Verification:
 
 
 async def _compare_histories(
-    nodes: Mapping[str, RaftbookClient], index: int
+    nodes: Mapping[str, Client], index: int
 ) -> tuple[tuple[NodeHistory, ...], tuple[str, ...]]:
     """Returns what each history covers, and the ids of the nodes whose history differs."""
     give_up_at = time.monotonic() + HISTORY_WAIT_S
@@ -153,7 +166,7 @@ def _minority(digests: Mapping[str, Hashable]) -> list[str]:
     return [node_id for node_id, digest in digests.items() if digest != common or 2 * votes <= len(digests)]
 
 
-async def _ask(node_id: str, client: RaftbookClient, index: int | None = None) -> NodeDigests:
+async def _ask(node_id: str, client: Client, index: int | None = None) -> NodeDigests:
     try:
         node = msgspec.convert(await client.node(digest_at=index, state_digest=index is not None), _Node)
     except (UnreachableError, ProblemError, msgspec.ValidationError) as error:

@@ -15,7 +15,7 @@ from starlette.responses import Response
 
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
-from raftbook.client.http import Answer as ShardAnswer
+from raftbook.client.transport.answers import Answer as ShardAnswer
 from raftbook.desk.submissions import answer_to_unaccepted
 from raftbook.doors.v1.http.endpoint import Answer
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, WrongSymbolError

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.client import DEFAULT_URL, RaftbookClient
-from raftbook.client.nodes import checked_urls_of
+from raftbook.client.transport.nodes import checked_urls_of
 from raftbook.errors import ConfigError, UnreachableError
 
 

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.authentication import ClusterClock
+from raftbook.client.transport.authentication import ClusterClock
 from raftbook.errors import ProblemError
 from raftbook.security.signing import LOG_TIME_HEADER, format_key
 from raftbook.vocabulary.commands import Tick

@@ -7,8 +7,8 @@ import pytest
 
 from raftbook.client import DEFAULT_URL
 from raftbook.client.feed import Continuity, Verdict
-from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, may_have_been_taken, unreachable
 from raftbook.client.submitting import LIFETIME_S, Delivery, may_be_repeated, with_not_after
+from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, may_have_been_taken, unreachable
 from raftbook.errors import ProblemError, UnreachableError
 
 NEW = {"op": "new", "client_order_id": "a1"}

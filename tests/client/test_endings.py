@@ -7,12 +7,12 @@ import asyncio
 import pytest
 
 from raftbook.client import feed as feed_module
-from raftbook.client.authentication import Authenticator
 from raftbook.client.feed import Feed
-from raftbook.client.http import HttpExchange
-from raftbook.client.nodes import Nodes
 from raftbook.client.session import Session
-from raftbook.client.stream_connection import StreamEndedError, Streams, problem_of_message
+from raftbook.client.transport.authentication import Authenticator
+from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.nodes import Nodes
+from raftbook.client.transport.stream_connection import StreamEndedError, Streams, problem_of_message
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
 
 PATIENCE_S = 5.0

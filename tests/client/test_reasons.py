@@ -8,7 +8,7 @@ import socket
 import httpx
 import pytest
 
-from raftbook.client.reasons import reason_of
+from raftbook.client.transport.reasons import reason_of
 
 
 async def reason_at(url, **options):

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.reasons import reason_of
+from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import UnreachableError
 from raftbook.security.tls import client_context
 from tests.support.certificates import expire, make_certificates

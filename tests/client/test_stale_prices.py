@@ -6,8 +6,9 @@ import asyncio
 
 import pytest
 
-from raftbook.client import RaftbookClient, http
+from raftbook.client import RaftbookClient
 from raftbook.client import feed as feed_module
+from raftbook.client.transport import http
 from raftbook.desk.feeds import staleness
 from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S

@@ -9,7 +9,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
-from raftbook.client.nodes import may_have_been_taken
+from raftbook.client.transport.nodes import may_have_been_taken
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.sharding.shards import problem_from
 from raftbook.vocabulary.commands import RaiseLevel

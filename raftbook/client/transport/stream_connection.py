@@ -10,9 +10,10 @@ from urllib.parse import urlsplit
 import cbor2
 import msgspec
 
-from raftbook.client.http import HttpExchange, LostAnswerError, problem_from, refusal, unexpected_answer
-from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
-from raftbook.client.reasons import reason_of
+from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
+from raftbook.client.transport.http import HttpExchange, LostAnswerError
+from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
+from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 from raftbook.security.signing import STREAM_TARGET
 

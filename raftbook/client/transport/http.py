@@ -6,49 +6,31 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Protocol
 
 import httpx
 import msgspec
 
-from raftbook.client.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
-from raftbook.client.reasons import reason_of
-from raftbook.client.tables import Table
+from raftbook.client.transport.answers import Answer, refusal
+from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
+from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
 
 if TYPE_CHECKING:
     import ssl
 
-    from raftbook.client.authentication import Authenticator
-    from raftbook.client.stream_connection import StreamConnection
+    from raftbook.client.transport.authentication import Authenticator
 
-COMPLETE_HEADER: Final = "Raftbook-Complete-From"
+
+class _Stream(Protocol):
+    async def close(self) -> None: ...
 
 
 class LostAnswerError(RaftbookError):
     """A request was sent, at least in part, but not answered. Internal: callers turn it into another error."""
 
     code = "answer_lost"
-
-
-class Answer(NamedTuple):
-    """A successful answer: `document` is the decoded body, `url` the node that sent it."""
-
-    url: str
-    document: object
-    headers: httpx.Headers
-
-    @property
-    def log_index(self) -> int:
-        """The log index of the state that the answer shows."""
-        return int(self.headers.get("Raftbook-Log-Index", "0"))
-
-    @property
-    def stale_since(self) -> int | None:
-        """The time, in ns since the epoch, from which the answer may be out of date; None if it is up to date."""
-        since = self.headers.get("Raftbook-Stale-Since")
-        return None if since is None else int(since)
 
 
 class HttpExchange:
@@ -64,7 +46,7 @@ class HttpExchange:
         self.clock = authenticator.clock
         self.tls = tls
         self.is_closed = False
-        self.streams: set[StreamConnection] = set()
+        self.streams: set[_Stream] = set()
         """The open WebSockets."""
         self._cluster: dict[str, str] = {}
         """Headers with the name and id of the first cluster that answered. Any other cluster refuses them."""
@@ -178,59 +160,6 @@ def _answer(url: str, response: httpx.Response) -> Answer:
             if isinstance(document, dict | list):
                 return Answer(url, document, response.headers)
     raise refusal(url, response.status_code, response.content)
-
-
-def refusal(url: str, status: int, content: bytes) -> ProblemError:
-    """The error that an answer describes, if it is from a raftbook node."""
-    try:
-        problem = problem_from(msgspec.json.decode(content))
-    except msgspec.DecodeError:
-        problem = None
-    return problem or unexpected_answer(url, status)
-
-
-def document_of(answer: Answer) -> object:
-    """The document, which is an object. Raises ProblemError if it is not."""
-    if not isinstance(answer.document, dict):
-        raise unexpected_answer(answer.url, 200)
-    return answer.document
-
-
-def documents_of(answer: Answer) -> Table[Any]:
-    """The same for a list of objects."""
-    if not isinstance(answer.document, list) or not all(isinstance(one, dict) for one in answer.document):
-        raise unexpected_answer(answer.url, 200)
-    documents = Table(answer.document)
-    if COMPLETE_HEADER in answer.headers:
-        documents.complete_from = int(answer.headers[COMPLETE_HEADER])
-    return documents
-
-
-def problem_from(document: object) -> ProblemError | None:
-    """The error that a problem document describes; None if `document` is not one."""
-    if not isinstance(document, dict):
-        return None
-    code, status = document.get("code"), document.get("status")
-    if not isinstance(code, str) or not isinstance(status, int):
-        return None
-    known = ("type", "title", "status", "detail", "code", "retry_after_s")
-    retry_after_s = document.get("retry_after_s")
-    return ProblemError(
-        status,
-        code,
-        str(document.get("detail", "")),
-        title=str(document.get("title", code)),
-        members={name: value for name, value in document.items() if name not in known},
-        retry_after_s=float(retry_after_s) if isinstance(retry_after_s, int | float) else None,
-    )
-
-
-def unexpected_answer(url: str, status: int) -> ProblemError:
-    return ProblemError(
-        status,
-        "unexpected_answer",
-        f"the server at {url} is not a raftbook node (status {status}); check the URL",
-    )
 
 
 FAILOVER_TIMEOUT_S: Final = 3.0

@@ -18,7 +18,7 @@ from raftbook.errors import ConfigError, ProblemError, RaftbookError, Unreachabl
 from raftbook.security.redaction import redacted
 
 if TYPE_CHECKING:
-    from raftbook.client.http import Answer
+    from raftbook.client.transport.answers import Answer
 
 
 class Nodes:

@@ -1,0 +1,9 @@
+"""How the client reaches the nodes. It knows no commands.
+
+answers.py              PURE: the answer of a node, and the error that a refusal describes
+nodes.py                PURE: the URLs of the known nodes, and the one in use
+authentication.py       API keys: a bearer token, or a signature on each request; the cluster's time
+reasons.py              explains why a connection failed
+http.py                 requests to one node, and reads from any that answers
+stream_connection.py    one WebSocket to one node
+"""

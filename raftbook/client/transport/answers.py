@@ -1,0 +1,76 @@
+"""The answer of a node, and the error that a refusal describes. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from raftbook.errors import ProblemError
+
+if TYPE_CHECKING:
+    import httpx
+
+COMPLETE_HEADER: Final = "Raftbook-Complete-From"
+
+
+class Answer(NamedTuple):
+    """A successful answer: `document` is the decoded body, `url` the node that sent it."""
+
+    url: str
+    document: object
+    headers: httpx.Headers
+
+    @property
+    def log_index(self) -> int:
+        """The log index of the state that the answer shows."""
+        return int(self.headers.get("Raftbook-Log-Index", "0"))
+
+    @property
+    def stale_since(self) -> int | None:
+        """The time, in ns since the epoch, from which the answer may be out of date; None if it is up to date."""
+        since = self.headers.get("Raftbook-Stale-Since")
+        return None if since is None else int(since)
+
+
+def refusal(url: str, status: int, content: bytes) -> ProblemError:
+    """The error that an answer describes, if it is from a raftbook node."""
+    try:
+        problem = problem_from(msgspec.json.decode(content))
+    except msgspec.DecodeError:
+        problem = None
+    return problem or unexpected_answer(url, status)
+
+
+def document_of(answer: Answer) -> object:
+    """The document, which is an object. Raises ProblemError if it is not."""
+    if not isinstance(answer.document, dict):
+        raise unexpected_answer(answer.url, 200)
+    return answer.document
+
+
+def problem_from(document: object) -> ProblemError | None:
+    """The error that a problem document describes; None if `document` is not one."""
+    if not isinstance(document, dict):
+        return None
+    code, status = document.get("code"), document.get("status")
+    if not isinstance(code, str) or not isinstance(status, int):
+        return None
+    known = ("type", "title", "status", "detail", "code", "retry_after_s")
+    retry_after_s = document.get("retry_after_s")
+    return ProblemError(
+        status,
+        code,
+        str(document.get("detail", "")),
+        title=str(document.get("title", code)),
+        members={name: value for name, value in document.items() if name not in known},
+        retry_after_s=float(retry_after_s) if isinstance(retry_after_s, int | float) else None,
+    )
+
+
+def unexpected_answer(url: str, status: int) -> ProblemError:
+    return ProblemError(
+        status,
+        "unexpected_answer",
+        f"the server at {url} is not a raftbook node (status {status}); check the URL",
+    )
