@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import ast
 import re
+from collections import Counter, defaultdict
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 from typing import NamedTuple
 
@@ -44,6 +46,8 @@ KEPT_APART = (
     # A program that only trades must not load a node.
     ("raftbook.client", ("raftbook.replication", "raftbook.member", "raftbook.node", "raftbook.config")),
     ("raftbook.simulation", ("raftbook.node", "raftbook.server", "raftbook.desk")),
+    ("raftbook.doors.v1", ("raftbook.doors.binance",)),
+    ("raftbook.doors.binance", ("raftbook.doors.v1",)),
     (STOCK_NODE, PACKAGES),
 )
 """Imports that the order of the folders would allow."""
@@ -170,15 +174,57 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
 
 ENTRY_POINTS = {"raftbook": "raftbook.client", "raftbook.__main__": "cli.main"}
 """These two import upwards, and only when they are asked to."""
-MOVING = ("raftbook.server", "raftbook.desk", "raftbook.sharding")
 
 
 @pytest.mark.parametrize("module", MODULES, ids=[module.name for module in MODULES])
 def test_a_module_imports_only_from_its_own_folder_and_those_above(module):
     if module.name in ENTRY_POINTS:
         assert {name for name in imports_of(module.tree) if within(name, PACKAGES)} == {ENTRY_POINTS[module.name]}
-    elif not within(module.name, MOVING):
+    else:
         assert forbidden_imports(module.name, module.tree) == []
+
+
+def own_imports() -> list[tuple[str, str]]:
+    return [
+        (module.name, imported)
+        for module in MODULES
+        for imported in imports_of(module.tree)
+        if imported in NAMES and imported not in ("raftbook", module.name) and module.name not in ENTRY_POINTS
+    ]
+
+
+def assert_no_circle(imports) -> None:
+    """The error names the circle."""
+    graph = defaultdict(set)
+    for name, imported in imports:
+        if name != imported:
+            graph[name].add(imported)
+    TopologicalSorter(graph).prepare()
+
+
+def test_files_import_each_other_in_no_circle():
+    assert_no_circle(own_imports())
+
+
+def test_folders_import_each_other_in_no_circle():
+    """The single files in raftbook/ each count as a folder."""
+    folders = {module.name: module.path.parent for module in MODULES}
+    folders |= {name: name for name, folder in folders.items() if folder == ROOT / "raftbook"}
+    assert_no_circle((folders[name], folders[imported]) for name, imported in own_imports())
+
+
+def test_a_folder_has_at_most_fifteen_files_side_by_side():
+    counts = Counter(module.path.parent for module in MODULES if module.path.name != "__init__.py")
+    assert [str(folder) for folder, count in counts.items() if count > 15] == []
+
+
+def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
+    reaching = {
+        name.removeprefix("raftbook.doors.")
+        for name, imported in own_imports()
+        if within(name, ["raftbook.doors"]) and within(imported, ["raftbook.node", "raftbook.member"])
+    }
+    assert reaching <= {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers"}
 
 
 def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():

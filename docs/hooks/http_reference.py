@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import httpx
 
-from raftbook.doors.v1.door import make_app
 from raftbook.doors.v1.http.problem_codes import REFUSALS
+from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.types import Reason
 from tests.support.direct_service import DirectService
 
@@ -33,7 +33,7 @@ def openapi_document() -> Json:
     """What the interface answers to GET /openapi.json, in front of an exchange in this process."""
 
     async def ask() -> Json:
-        transport = httpx.ASGITransport(app=make_app(DirectService()))
+        transport = httpx.ASGITransport(app=NodeApp(DirectService()))
         async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1:8101") as client:
             answer = await client.get("/openapi.json")
             answer.raise_for_status()

@@ -1,1 +1,12 @@
-"""The rules that hold at every door."""
+"""The rules that hold at every door. A door turns bytes into commands and answers into bytes; the rest is here.
+
+desk             what a door talks to: a Desk, and a Visit for each connection
+node_desk        those of a node
+caller           who is calling: its key, role, accounts and rate; keys checks its proof
+request          a command and its answer
+entry            how commands enter the node: joining, draining, deadlines; mass_cancels splits large cancels
+disclosure       what a caller may see of a report; report_warnings adds what was perhaps not meant
+reads            what a door may read
+order_search     which orders an account has; order_pasts: what happened to them
+feeds/           sends the feeds to connections
+"""

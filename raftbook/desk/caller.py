@@ -3,38 +3,108 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
-from starlette.types import Scope
-
 from raftbook.errors import ProblemError
+from raftbook.security.rate_limits import RequestLimit
 from raftbook.vocabulary.commands import OF_TRADERS, AddNode, Command
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
-_SCOPE_KEY: Final = "raftbook.caller"
+NO_KEY: Final = "this node requires an API key; send `authenticate` first"
 
 
-@dataclass(slots=True, eq=False)
+class Rules:
+    """What holds for all callers of a desk. A limit of 0 means no limit.
+
+    `current` returns the latest record of a key, or raises a 401 problem. Without it, no keys are required.
+    """
+
+    def __init__(
+        self,
+        address_requests_per_s: int = 0,
+        key_requests_per_s: int = 0,
+        current: Callable[[KeyRecord], KeyRecord] | None = None,
+    ) -> None:
+        self.of_addresses = RequestLimit("address", address_requests_per_s)
+        self.of_keys = RequestLimit("key", key_requests_per_s)
+        self.current = current
+
+
 class Caller:
-    """The checks raise a 403 problem. If `record` is None, no keys are required, and everybody may do everything."""
+    """If no keys are required, a caller may do everything. Otherwise it may do nothing until it has signed in.
 
-    record: KeyRecord | None
-    count_requests: Callable[[int], None] = lambda _count: None
-    """Counts further requests. One has been counted already."""
-    check_current: Callable[[], object] = lambda: None
-    """Raises a 401 problem if the key has been revoked. Call it after a wait."""
+    The checks raise a 401, 403 or 429 problem.
+    """
+
+    def __init__(self, rules: Rules, address: str) -> None:
+        self.rules = rules
+        self.address = address
+        self.record: KeyRecord | None = None
+        self.has_submitted = False
+
+    @property
+    def name(self) -> str:
+        """Its key, or else its address."""
+        return self.address if self.record is None else self.record.key_id
+
+    # Its key.
+
+    def sign_in(self, record: KeyRecord) -> None:
+        """`record` is a key that the caller has proved to have; see keys.py. Counts a request for that key."""
+        self.rules.of_keys.take(record.key_id)
+        self.record = record
+
+    def sign_in_connection(self, record: KeyRecord) -> None:
+        """Like `sign_in`, but only the requests that follow count."""
+        self.record = record
+
+    @property
+    def lacks_key(self) -> bool:
+        return self.record is None and self.rules.current is not None
+
+    def check_has_key(self) -> None:
+        if self.lacks_key:
+            raise ProblemError(401, "unauthenticated", NO_KEY)
+
+    def check_current(self) -> None:
+        """Checks that the key has not been revoked since it was last looked up."""
+        if self.record is not None and self.rules.current is not None:
+            self.record = self.rules.current(self.record)
+
+    # How often it asks.
+
+    def count_request(self) -> None:
+        """Counts a request on a connection. The key is looked up again for each."""
+        self.rules.of_addresses.take(self.address)
+        if self.record is not None:
+            self.check_current()
+            self.rules.of_keys.take(self.record.key_id)
+
+    def count_more(self, count: int) -> None:
+        """Counts further requests that came with a counted one, even beyond the limits."""
+        if count > 0:
+            self.rules.of_addresses.charge(self.address, count)
+            if self.record is not None:
+                self.rules.of_keys.charge(self.record.key_id, count)
+
+    # What it may do.
+
+    @property
+    def is_unrestricted(self) -> bool:
+        """Whether `count_request` and `check_command` pass everything."""
+        return self.rules.current is None and not self.rules.of_addresses.is_set
 
     @property
     def sees_all(self) -> bool:
         """Whether the caller may see the orders of all accounts."""
-        return self.record is None or ALL_ACCOUNTS in self.record.accounts
+        return not self.lacks_key if self.record is None else ALL_ACCOUNTS in self.record.accounts
 
     def is_for(self, account: str) -> bool:
-        return self.record is None or self.record.is_for(account)
+        return not self.lacks_key if self.record is None else self.record.is_for(account)
 
     def check_role(self, role: Role) -> None:
+        self.check_has_key()
         record = self.record
         if record is not None and record.role < role:
             article = "an" if role is Role.ADMIN else "a"
@@ -44,6 +114,7 @@ class Caller:
             )
 
     def check_account(self, account: str) -> None:
+        self.check_has_key()
         record = self.record
         if record is not None and not record.is_for(account):
             accounts = ", ".join(record.accounts) or "no account"
@@ -52,10 +123,8 @@ class Caller:
             )
 
     def accounts_for(self, account: str | None) -> tuple[str, ...] | None:
-        """The accounts that an answer may have: `account`, or all of the caller's key. None means every account.
-
-        Raises a 403 problem if the key is not for `account`.
-        """
+        """The accounts that an answer may have: `account`, or all of the caller's key. None means every account."""
+        self.check_has_key()
         if account is not None:
             self.check_account(account)
             return (account,)
@@ -63,7 +132,7 @@ class Caller:
 
     def check_command(self, command: Command) -> None:
         """Checks that the caller may submit `command`."""
-        if self.record is None:
+        if self.rules.current is None:
             return
         if isinstance(command, OF_TRADERS):
             self.check_role(Role.TRADE)
@@ -71,56 +140,32 @@ class Caller:
         else:
             self.check_role(Role.ADMIN)
 
-    def check_certificate(self, node: NodeRecord) -> None:
-        """Checks that the caller may get a certificate for `node`."""
-
-    def count_commands(self, count: int) -> None:
-        """Counts a request with `count` commands as that many requests."""
-        if count > 1:
-            self.count_requests(count - 1)
-
-    def keep_in(self, scope: Scope) -> None:
-        scope[_SCOPE_KEY] = self
+    def check_certificate(self, _: NodeRecord, /) -> None:
+        """Checks that the caller may get a certificate for this node."""
+        self.check_role(Role.ADMIN)
 
 
 class JoiningCaller(Caller):
     """A machine with a join token. It may add one new node, and get what this node needs until it is removed."""
 
-    __slots__ = ("_invitation",)
-
-    def __init__(
-        self, invitation: str, count_requests: Callable[[int], None], check_current: Callable[[], object]
-    ) -> None:
-        record = KeyRecord(invitation, "join token", Role.READ, (), "", 0)
-        super().__init__(record, count_requests, check_current)
+    def __init__(self, caller: Caller, invitation: str, check_unspent: Callable[[], None]) -> None:
+        super().__init__(caller.rules, caller.address)
+        self.record = KeyRecord(invitation, "join token", Role.READ, (), "", 0)
         self._invitation = invitation
+        self._check_unspent = check_unspent
+
+    def check_current(self) -> None:
+        self._check_unspent()
 
     def check_command(self, command: Command) -> None:
         self.check_current()  # Its node may have been removed while the body arrived.
         if not isinstance(command, AddNode) or command.is_voter or command.invitation != self._invitation:
             raise _forbidden("this token is for one new node without a vote")
 
-    def check_certificate(self, node: NodeRecord) -> None:
+    def check_certificate(self, node: NodeRecord, /) -> None:
         if node.invitation != self._invitation:
             raise _forbidden(f"this token has not added {node.node_id}")
 
 
-EVERYBODY: Final = Caller(None)
-"""Sends all requests to a gateway to shards, which has no keys."""
-
-
-def caller_of(scope: Scope) -> Caller:
-    """The caller of a request. A KeyError means that the route has no access control, which is a bug."""
-    caller = scope[_SCOPE_KEY]
-    assert isinstance(caller, Caller)
-    return caller
-
-
 def _forbidden(detail: str) -> ProblemError:
     return ProblemError(403, "forbidden", detail)
-
-
-def key_id_in(scope: Scope) -> str | None:
-    """The id of the key of the request, or None."""
-    caller = scope.get(_SCOPE_KEY)
-    return caller.record.key_id if isinstance(caller, Caller) and caller.record is not None else None

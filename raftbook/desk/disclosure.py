@@ -6,6 +6,7 @@ A caller with a key for some accounts gets the events of these accounts, and wha
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, Final, final
 
 from librt.strings import BytesWriter
@@ -15,12 +16,11 @@ from raftbook.desk.caller import Caller
 from raftbook.feed.accounts import accounts_of, is_public, without_others
 from raftbook.json_format import Json, dumps, event_to_json, report_to_json
 from raftbook.json_format.report_text import write_report
-from raftbook.node.publisher import Report
-from raftbook.node.service import NodeService
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.events import Event
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import Execution, Report
+from raftbook.vocabulary.records import Instrument
 
 MANY_EVENTS: Final = 100
 """A report with more events is written in slices."""
@@ -29,23 +29,25 @@ _Raw: Final = Raw
 
 @final
 class ReportWriter:
-    """Writes reports as one caller may see them. They must be its own (`is_own`)."""
+    """Writes reports as one caller may see them. They must be its own (`is_own`). JSON stays as it is."""
 
-    def __init__(self, service: NodeService, caller: Caller) -> None:
-        self._instruments = service.state.exchange.instruments
+    def __init__(self, instruments: Mapping[str, Instrument], caller: Caller) -> None:
+        self._instruments = instruments
         self._caller = caller
         self._sees_all = caller.sees_all
         self._out = BytesWriter()
 
-    def write(self, out: BytesWriter, report: Report) -> None:
+    def write(self, out: BytesWriter, report: Report | Json) -> None:
         """The report as JSON text, at the end of `out`."""
-        execution = report.execution
+        execution = report.execution if isinstance(report, Report) else None
         if execution is None or self._may_have_secrets(execution):
             out.write(dumps(self.json(report)))
         else:
             write_report(out, execution, self._instruments)
 
-    def json(self, report: Report) -> Json:
+    def json(self, report: Report | Json) -> Json:
+        if not isinstance(report, Report):
+            return report
         execution = report.execution
         if execution is None or not self._may_have_secrets(execution):
             return report_to_json(report.origin, report.sequence, execution, self._instruments)
@@ -55,7 +57,7 @@ class ReportWriter:
         return json
 
     def document(self, report: Report | Json) -> Json | Raw:
-        """The report in an HTTP answer. The events of a long one are Items. JSON stays as it is."""
+        """The report in an HTTP answer. The events of a long one are Items."""
         if not isinstance(report, Report):
             return report
         execution = report.execution

@@ -1,35 +1,104 @@
-"""Order entry over the stream: commands in the order of their frames, each answered when it is executed."""
+"""How commands enter a node, from any door.
+
+    may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ a large mass cancel? ──▶ key still valid? ──▶ intake
+
+`submit` is for a request that waits for its commands. `OrderEntry` is for a connection, which sends many and does not
+wait. Both take these steps.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, final
 
-import structlog
-from librt.strings import BytesWriter
-from msgspec import Raw
-
-from raftbook.desk.access import StreamAccess
-from raftbook.desk.disclosure import ReportWriter
+from raftbook.desk.caller import Caller
 from raftbook.desk.feeds.alarm import Alarm
-from raftbook.desk.feeds.outlet import StreamConnection
-from raftbook.desk.mass_cancels import with_canceled
-from raftbook.doors.v1.stream.requests import CommandRequest, read_plain_command
-from raftbook.errors import NotHeldError, ProblemError, RaftbookError
-from raftbook.json_format import Json, report_to_json
-from raftbook.node.publisher import Report
+from raftbook.desk.mass_cancels import cancel_before, with_canceled
+from raftbook.desk.request import Answer, Request, refused
+from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError, StorageFullError
 from raftbook.node.service import NodeService
-from raftbook.server.formats.frames import Encoding, begin_text_frame, end_text_frame
-from raftbook.server.formats.problems import internal_error, problem_json
+from raftbook.server.formats.problems import draining_problem
+from raftbook.vocabulary.commands import CancelAll, Command
+from raftbook.vocabulary.events import OrderEvent
+from raftbook.vocabulary.execution import Report
 
-_log = structlog.get_logger()
+PART: Final = 1_000
+"""How many commands of one request are entered at a time."""
+DEFINITE_S: Final = 1.0
+"""The least time to wait for the report of a `cancel_all` whose orders are already canceled."""
 
-PATH: Final = "/v1/stream"
-
-_JSON: Final = Encoding.JSON
 _NEVER: Final = float("inf")
+_CancelAll: Final = CancelAll
+
+
+def check_not_draining(service: NodeService) -> None:
+    if service.draining:
+        raise draining_problem()
+
+
+async def _prepare(
+    service: NodeService, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+) -> tuple[float, dict[int, tuple[OrderEvent, ...]]]:
+    """Waits until the node has joined, and cancels most orders of each `cancel_all` at the start of `commands`.
+
+    Returns the time of the loop until which to wait for reports, and the canceled orders by the place of their command.
+    A `cancel_all` after another command must wait for it, since that may trade with the orders, or change them.
+    """
+    clock = asyncio.get_running_loop().time
+    until = clock() + wait_s
+    if not service.has_joined:
+        await service.wait_joined(timeout_s=wait_s)
+    caller.check_current()
+    when_joined()
+    canceled = {}
+    accounts = set()
+    for place, command in enumerate(commands):
+        if not isinstance(command, CancelAll):
+            break
+        if command.account not in accounts and (events := await cancel_before(service, command, wait_s)):
+            canceled[place] = events
+        accounts.add(command.account)
+    if canceled:
+        caller.check_current()
+        until = max(until, clock() + DEFINITE_S)
+    return until, canceled
+
+
+async def submit(
+    service: NodeService, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+) -> Sequence[Report]:
+    """Enters the commands, and waits up to `wait_s` for their reports. Raises RaftbookError.
+
+    If a `cancel_all` cancels very many orders, this takes some time, whatever `wait_s` is. `when_joined` is called
+    before the first command is entered, when the node has the state of the cluster.
+
+    Very many commands are entered in parts, with commands of others between them. But a client that does not wait asks
+    for the reports by consecutive numbers, so its commands are entered together.
+    """
+    for command in commands:
+        caller.check_command(command)
+    check_not_draining(service)
+    until, canceled = await _prepare(service, caller, commands, wait_s, when_joined)
+    caller.has_submitted = True
+    clock = asyncio.get_running_loop().time
+    reports: list[Report] = []
+    while len(reports) < len(commands):
+        left_s = max(0.0, until - clock())
+        size = PART if left_s and not service.draining else len(commands)
+        try:
+            reports += await service.submit(commands[len(reports) : len(reports) + size], wait_s=left_s)
+        except (BusyError, StorageFullError) as error:
+            if not reports:
+                raise
+            raise OutcomeUnknownError(
+                f"the first {len(reports)} commands were taken, and the others were not: {error}; submit the others "
+                "again"
+            ) from error
+    for place, events in canceled.items():
+        reports[place] = with_canceled(reports[place], events)
+    return reports
 
 
 @final
@@ -38,101 +107,112 @@ class _Entered:
 
     __slots__ = ("first_sequence", "requests", "since", "waiting_count")
 
-    def __init__(self, requests: list[CommandRequest], since: float) -> None:
+    def __init__(self, requests: list[Request], since: float) -> None:
         self.first_sequence = 0
-        self.requests: list[CommandRequest | None] = [*requests]
+        self.requests: list[Request | None] = [*requests]
         self.waiting_count = len(requests)
         self.since = since
         """A time of the loop."""
 
 
-class OrderEntry:
-    """The commands of one connection that have no answer yet. There are at most `max_outstanding`.
+def _nothing(*_: object) -> None:
+    pass
 
-    All commands that arrive in one turn of the loop go to the node together, and all reports of one turn are sent with
-    one write. A command has no task, no future and no timer of its own.
+
+class OrderEntry:
+    """The commands of one connection that have no answer yet. `Visit.enter` has checked that the caller may send them.
+
+    All commands that arrive in one turn of the loop go to the node together, and all reports of one turn are answered
+    together.
     """
 
-    def __init__(
-        self, service: NodeService, access: StreamAccess, connection: StreamConnection, max_outstanding: int
-    ) -> None:
+    def __init__(self, service: NodeService, caller: Caller, answer: Answer) -> None:
         self._service = service
-        self._access = access
-        self._connection = connection
-        self._max_outstanding = max_outstanding
-        self._arrived: list[CommandRequest] = []
-        """Commands that go to the node in this turn."""
+        self._caller = caller
+        self._answer = answer
+        self._arrived: list[Request] = []
+        """Commands that go to the node in this turn, or after the first of them is prepared."""
+        self._preparing: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
         """By first sequence: those of which some wait for their answers."""
         self._waiting_count = 0
         self._reported: list[tuple[_Entered, Sequence[Report]]] = []
-        """Reports that are sent in this turn."""
+        """Reports that are answered in this turn."""
         self._alarm = Alarm()
 
     @property
     def outstanding(self) -> int:
         return len(self._arrived) + self._waiting_count
 
-    def take(self, messages: Sequence[bytes]) -> int:
-        """Submits the orders at the start of `messages`, as far as there is room. Returns how many messages it took."""
-        if not self._service.has_joined or self._service.draining:
-            return 0
-        is_unrestricted = self._access.is_unrestricted
-        taken = 0
-        for data in messages[: max(0, self._max_outstanding - self.outstanding)]:
-            request = read_plain_command(data)
-            if request is None:
-                break
-            taken += 1
-            try:
-                if not is_unrestricted:
-                    self._access.check_submit(request.command)
-            except Exception as error:  # noqa: BLE001 (told by `_refuse`)
-                self._refuse(request, error)
-                self._connection.flush()
-            else:
-                self.submit(request)
-        return taken
-
-    def submit(self, request: CommandRequest) -> None:
-        """Hands the command to the node in this turn of the loop. The answer follows later."""
+    def enter(self, requests: Sequence[Request]) -> None:
+        if self._service.draining:
+            self._answer(refused(requests, draining_problem()))
+            return
         if not self._arrived:
             asyncio.get_running_loop().call_soon(self._hand_over)
-        self._arrived.append(request)
+        self._arrived.extend(requests)
+
+    async def close(self) -> None:
+        """Returns when the node has all commands. They get no answer."""
+        self._answer = _nothing
+        self._hand_over()
+        while self._preparing is not None:
+            await self._preparing
+        self._alarm.cancel()
+        for first_sequence in self._entered:
+            self._service.stop_waiting(first_sequence)
+        self._entered.clear()
+        self._waiting_count = 0
+        self._reported.clear()
 
     def _hand_over(self) -> None:
-        arrived, self._arrived = self._arrived, []
-        if not arrived:
+        """Enters the commands before the first one that may have to wait, and begins to prepare that one."""
+        if self._preparing is not None or not self._arrived:
             return
-        if not self._enter(arrived):
-            # The node refused them together, so submit them one at a time.
-            for request in arrived:
-                self._enter([request])
-        self._connection.flush()
+        ready_count = 0
+        if self._service.has_joined:
+            for request in self._arrived:
+                if type(request.command) is _CancelAll:
+                    break
+                ready_count += 1
+        ready, self._arrived = self._arrived[:ready_count], self._arrived[ready_count:]
+        if ready:
+            self._enter(ready)
+        if self._arrived:
+            self._preparing = asyncio.create_task(self._prepare_first())
 
-    def _enter(self, requests: list[CommandRequest]) -> bool:
-        """Submits the commands. Returns False if there are several and the node refused them together."""
+    async def _prepare_first(self) -> None:
+        request = self._arrived[0]
+        try:
+            until, canceled = await _prepare(self._service, self._caller, [request.command], request.wait_s, _nothing)
+        except Exception as error:  # noqa: BLE001 (it is the answer)
+            self._answer(refused([request], error))
+        else:
+            request.canceled = canceled.get(0, ())
+            request.wait_s = until - asyncio.get_running_loop().time()
+            self._enter([request])
+        del self._arrived[0]
+        self._preparing = None
+        self._hand_over()
+
+    def _enter(self, requests: list[Request]) -> None:
         entered = _Entered(requests, asyncio.get_running_loop().time())
         commands = [request.command for request in requests]
         try:
-            # Check again: the key may have been revoked in this turn.
-            self._access.check_current()
+            self._caller.check_current()  # The key may have been revoked in this turn.
             entered.first_sequence = self._service.enter(commands, partial(self._take_reports, entered))
-        except RaftbookError as error:
-            if len(requests) == 1:
-                self._refuse(requests[0], error)
-            return len(requests) == 1
-        except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
-            problem = unexpected(error)
-            for request in requests:
-                self._refuse(request, problem)
-            return True
+        except Exception as error:  # noqa: BLE001 (it is the answer)
+            if len(requests) > 1 and isinstance(error, RaftbookError):
+                for request in requests:  # The node may take some of them.
+                    self._enter([request])
+            else:
+                self._answer(refused(requests, error))
+            return
         self._entered[entered.first_sequence] = entered
         self._waiting_count += len(requests)
         self._give_up_overdue(entered, entered.since)
-        return True
 
-    def _stop_waiting(self, entered: _Entered, sequence: int) -> CommandRequest | None:
+    def _stop_waiting(self, entered: _Entered, sequence: int) -> Request | None:
         """Removes a request so that it can be answered. Returns None if it has been answered before."""
         request = entered.requests[sequence - entered.first_sequence]
         if request is not None:
@@ -154,86 +234,44 @@ class OrderEntry:
 
     def _tell(self) -> None:
         reported, self._reported = self._reported, []
-        writer, out = ReportWriter(self._service, self._access.reader), BytesWriter()
+        answered: list[Request] = []
         for entered, reports in reported:
             for report in reports:
                 request = self._stop_waiting(entered, report.sequence)
                 if request is None:
                     continue
-                try:
-                    self._report(request, report, writer, out)
-                except Exception as error:  # noqa: BLE001 (told by `_refuse`)
-                    self._refuse(request, error)
-        self._connection.flush()
-
-    def _report(self, request: CommandRequest, report: Report, writer: ReportWriter, out: BytesWriter) -> None:
-        if request.canceled:
-            report = with_canceled(report, request.canceled)
-        if report.execution is None:
-            raise NotHeldError.of_report(report.origin, report.sequence)
-        if request.encoding is not _JSON:
-            self._answer(request, {"report": writer.json(report)})
-            return
-        assert isinstance(request.request_id, bytes)
-        begin_text_frame(out)
-        out.write(b'{"request_id":')
-        out.write(request.request_id)
-        out.write(b',"report":')
-        writer.write(out, report)
-        out.append(125)
-        self._connection.queue(end_text_frame(out))
+                if report.execution is None:
+                    request.problem = NotHeldError.of_report(report.origin, report.sequence)
+                else:
+                    request.report = with_canceled(report, request.canceled)
+                answered.append(request)
+        if answered:
+            self._answer(answered)
 
     # Commands that were not executed in time.
 
     def _give_up(self) -> None:
-        """Answers `pending` to the commands whose time is over."""
-        if self._reported:
-            self._tell()
+        self._tell()
         now = asyncio.get_running_loop().time()
         for entered in list(self._entered.values()):
             self._give_up_overdue(entered, now)
-        self._connection.flush()
 
     def _give_up_overdue(self, entered: _Entered, now: float) -> None:
         """Answers `pending` to those of them whose time is over, and sets the alarm for the others."""
         soonest = _NEVER
         sequence = entered.first_sequence
+        overdue: list[Request] = []
         for request in entered.requests:
             if request is not None:
                 deadline = entered.since + request.wait_s
                 if deadline <= now:
                     self._stop_waiting(entered, sequence)
-                    instruments = self._service.state.exchange.instruments
-                    self._answer(request, {"report": report_to_json(self._service.origin, sequence, None, instruments)})
+                    request.report = Report(self._service.origin, sequence, None)
+                    overdue.append(request)
                 elif deadline < soonest:
                     soonest = deadline
             sequence += 1
+        if overdue:
+            self._answer(overdue)
         if entered.waiting_count > 0:
             self._alarm.set(soonest, self._give_up)
-
-    def _refuse(self, request: CommandRequest, error: Exception) -> None:
-        self._answer(request, {"error": problem_json(error if isinstance(error, RaftbookError) else unexpected(error))})
-
-    def _answer(self, request: CommandRequest, answer: Json) -> None:
-        """Queues the answer until `flush`."""
-        request_id = request.request_id
-        if isinstance(request_id, bytes) and request.encoding is _JSON:
-            request_id = Raw(request_id)
-        message = {"request_id": request_id, **answer}
-        self._connection.queue(request.encoding.frame(message))
-
-    def close(self) -> None:
-        """Call this when the client is gone. Its commands are executed, but get no answer."""
-        self._hand_over()
-        self._alarm.cancel()
-        for first_sequence in self._entered:
-            self._service.stop_waiting(first_sequence)
-        self._entered.clear()
-        self._waiting_count = 0
-        self._reported.clear()
-
-
-def unexpected(error: BaseException) -> ProblemError:
-    """Logs an unexpected exception. Returns the problem for the client, which has no details of it."""
-    _log.error("unexpected error", path=PATH, exc_info=error)
-    return internal_error()

@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import RaftbookError
-from raftbook.node.publisher import Report
 from raftbook.node.service import NodeService
 from raftbook.vocabulary.commands import CancelAll, CancelOrder
 from raftbook.vocabulary.events import MassCanceled, OrderEvent, Rejection
+from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import TradingStatus
 
 AT_ONCE: Final = 250

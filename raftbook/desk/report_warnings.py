@@ -13,11 +13,10 @@ from string import ascii_letters, digits
 from typing import Final
 
 from raftbook.desk.caller import Caller
-from raftbook.doors.v1.reading.query import MOST_COMPARED, nearest
+from raftbook.desk.reads import Reads
 from raftbook.engine.exchange import Exchange
 from raftbook.json_format.asset_units import warning_of_asset, warning_of_fees
-from raftbook.node.publisher import Report
-from raftbook.node.service import NodeService
+from raftbook.near_names import MOST_COMPARED, nearest
 from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
@@ -31,6 +30,7 @@ from raftbook.vocabulary.commands import (
     Transfer,
 )
 from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
 
 MOST_SUGGESTIONS: Final = 3
@@ -121,21 +121,21 @@ class _Spellings:
 class ReportWarnings:
     """The warnings for the commands of one request."""
 
-    def __init__(self, service: NodeService, caller: Caller, commands: Sequence[Command]) -> None:
-        self._service = service
+    def __init__(self, reads: Reads, caller: Caller, commands: Sequence[Command]) -> None:
+        self._reads = reads
         self._caller = caller
         self._commands = commands
         self._of_receivers: dict[str, str | None] = {}
 
     def look_at_receivers(self) -> None:
         """Call this before the commands are entered. Afterwards, an account that got money is known."""
-        accounts = KnownAccounts(self._service.state.exchange, self._caller)
+        accounts = KnownAccounts(self._reads.state.exchange, self._caller)
         receivers = dict.fromkeys(_receiver(command) for command in self._commands if isinstance(command, _FUNDING))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
 
     def of(self, reports: Sequence[Report]) -> dict[int, str]:
         """The warnings by the places of their reports. A pending report has none."""
-        accounts = KnownAccounts(self._service.state.exchange, self._caller)
+        accounts = KnownAccounts(self._reads.state.exchange, self._caller)
         found = {}
         for place, (command, report) in enumerate(zip(self._commands, reports, strict=True)):
             execution, warning = report.execution, None
@@ -168,14 +168,14 @@ class ReportWarnings:
 
     @cached_property
     def _assets(self) -> _Spellings:
-        return _Spellings("asset", self._service.state.exchange.assets)
+        return _Spellings("asset", self._reads.state.exchange.assets)
 
     @cached_property
     def _instruments(self) -> _Spellings:
-        return _Spellings("instrument", self._service.state.exchange.instruments)
+        return _Spellings("instrument", self._reads.state.exchange.instruments)
 
     def _of_fees(self, symbol: str, account: str | None) -> str | None:
-        exchange = self._service.state.exchange
+        exchange = self._reads.state.exchange
         listing = exchange.books[symbol].listing
         if listing.settlement is None:
             return None

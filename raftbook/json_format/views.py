@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.json_format.numbers import decimal_text, number_text
 from raftbook.json_format.report_text import event_text, order_text, record_text, report_bytes
 from raftbook.vocabulary.commands import COMMANDS, Command, Malformed
@@ -140,3 +141,18 @@ def _as_json(value: Any) -> object:
     if type(value) is _Number:
         return number_text(value)
     return list(value) if isinstance(value, tuple) else value
+
+
+def refused_report(error: RaftbookError) -> Json:
+    """The report of an element that is not a valid command, or not allowed. It never entered the log."""
+    return {
+        "status": "rejected",
+        "origin": None,
+        "origin_sequence": None,
+        "log_index": None,
+        "order": None,
+        "events": [],
+        "reason": error.code,
+        "detail": str(error),
+        "field": error.field if isinstance(error, InvalidCommandError) else None,
+    }

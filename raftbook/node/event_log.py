@@ -12,11 +12,10 @@ from structlog import get_logger
 from raftbook.errors import RaftbookError
 from raftbook.json_format.asset_units import largest_total, warning_of_asset
 from raftbook.member.member import CONFIGURATION_ORIGIN
-from raftbook.node.publisher import Report
 from raftbook.replication.raft_node import RaftNode
 from raftbook.vocabulary.commands import AddAsset, Command
 from raftbook.vocabulary.events import Rejection
-from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.types import NO_ORIGIN
 
 _log = get_logger()

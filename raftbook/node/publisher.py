@@ -12,25 +12,11 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
 
-from mypy_extensions import i64, mypyc_attr
+from mypy_extensions import i64
 
 from raftbook.errors import NotHeldError, NotReadyError
-from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Execution
+from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Report
 from raftbook.vocabulary.types import NO_ORIGIN
-
-
-@final
-@mypyc_attr(acyclic=True)
-class Report:
-    """What became of one submission; `execution` is None while it is pending."""
-
-    # Compiled, a NamedTuple takes ten times as long to make.
-    __slots__ = ("execution", "origin", "sequence")
-
-    def __init__(self, origin: str, sequence: int, execution: Execution | None) -> None:
-        self.origin = origin
-        self.sequence = sequence
-        self.execution = execution
 
 
 @final

@@ -60,7 +60,7 @@ from raftbook.node.history_supply import HistorySupply
 from raftbook.node.known_nodes import KeptNodes, KnownNodes, founders_of, known_nodes
 from raftbook.node.log_writer import LogWriter
 from raftbook.node.measurements import Measurements, NodeFigures
-from raftbook.node.publisher import Publisher, Report
+from raftbook.node.publisher import Publisher
 from raftbook.node.pulse import Pulse, StallMeter, milliseconds
 from raftbook.node.snapshots import NodeSnapshots, SnapshotWriter
 from raftbook.node.status import NodeStatus, PeerStatus, peer_status
@@ -84,7 +84,7 @@ from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, Tick
-from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.records import NodeRecord
 from raftbook.vocabulary.types import NEWEST_LEVEL
 

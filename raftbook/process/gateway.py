@@ -1,4 +1,4 @@
-"""The gateway's ASGI application. Its shard map may change while it runs: what has begun goes on with the old one."""
+"""The shard gateway as a process. Its shard map may change while it runs: what has begun goes on with the old one."""
 
 from __future__ import annotations
 
@@ -8,33 +8,34 @@ import os
 import signal
 import socket
 from collections.abc import Callable
-from datetime import UTC, datetime
 from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
-from starlette.applications import Starlette
-from starlette.middleware import Middleware
 from starlette.types import Receive, Scope, Send
 from structlog import get_logger
 
 from raftbook.config.cluster import DEFAULT_ADDRESS_REQUESTS_PER_S, SecurityConfig, is_loopback, parse_address
-from raftbook.desk.access import RequestLimit, address_of
-from raftbook.desk.caller import EVERYBODY
-from raftbook.doors.v1.door import assemble
-from raftbook.doors.v1.http.endpoint import routes_of
-from raftbook.doors.v1.http.metrics import MetricsHandlers, RequestCounts, ServerFigures, stream_connections
-from raftbook.doors.v1.shards.endpoints import ShardHandlers
+from raftbook.desk.caller import Rules
+from raftbook.doors.callers import admit
+from raftbook.doors.v1.door import door_of_gateway
 from raftbook.errors import ConfigError
 from raftbook.listening import ListenAddress
 from raftbook.logs import configure_logs
-from raftbook.process.node import EXIT_DONE, new_event_loop, raise_descriptor_limit
-from raftbook.security.signing import LOG_TIME_HEADER
+from raftbook.process.running import (
+    EXIT_DONE,
+    load_tls,
+    new_event_loop,
+    raise_descriptor_limit,
+    reload_tls,
+    stop_signal,
+)
 from raftbook.security.tls import NodeTls
-from raftbook.server.middleware import AnswerHeaders
+from raftbook.server.entrance import Entrance
+from raftbook.server.figures import RequestCounts, ServerFigures
 from raftbook.server.origins import AllowedOrigins
 from raftbook.server.server import LISTEN_BACKLOG, BoundedServer
-from raftbook.sharding.desk import ShardStream
+from raftbook.sharding.desk import ShardDesk
 from raftbook.sharding.map_file import GatewayFile, load_gateway_file
 from raftbook.sharding.shard_map import Shard, ShardMap
 from raftbook.sharding.shards import Shards, Upstream
@@ -59,14 +60,13 @@ class ShardGateway:
         self._listen_address = listen_address
         self._connect = connect
         self._requests = RequestCounts()
-        self._of_addresses = RequestLimit("address", requests_per_s)
+        self._rules = Rules(requests_per_s)
         self._upstreams: dict[Shard, Upstream] = {}
         """The clients of all shards, past ones too: requests that began with an old map may still use them."""
         self._map = file.shard_map
         self._app = self._application(file.shard_map)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        EVERYBODY.keep_in(scope)
         await self._app(scope, receive, send)
 
     def take(self, shard_map: ShardMap) -> None:
@@ -82,7 +82,7 @@ class ShardGateway:
         self._app = self._application(shard_map)
         self._map = shard_map
 
-    def _application(self, shard_map: ShardMap) -> Starlette:
+    def _application(self, shard_map: ShardMap) -> Entrance:
         """CertificateError where a shard's CA cannot be read."""
         upstreams = {}
         for shard in shard_map.shards:
@@ -91,29 +91,11 @@ class ShardGateway:
             if way not in self._upstreams:
                 self._upstreams[way] = self._connect(way)
             upstreams[shard.name] = self._upstreams[way]
-        shards = Shards(shard_map, upstreams)
-        stream = ShardStream(shards, self._file.limits)
-        metrics = MetricsHandlers(
-            self._requests.collect,
-            lambda: self.server_figures().collect(),
-            lambda: [stream_connections(stream.connections)],
-        )
-
-        def tell_log_time(_: Scope) -> dict[str, str]:
-            """The latest of all shards, so that no shard takes a command for late that was sent in time."""
-            return {LOG_TIME_HEADER: str(max(upstream.client.log_time_now for upstream in upstreams.values()))}
-
+        desk = ShardDesk(Shards(shard_map, upstreams), self._file.limits, self._rules)
+        door = door_of_gateway(desk, self._requests.collect, lambda: self.server_figures().collect())
         security = self._file.security
-        own_addresses = [self._listen_address]
-        return assemble(
-            [*ShardHandlers(shards, self._file.limits).routes(), *routes_of(metrics), *stream.http_routes()],
-            stream,
-            self._requests,
-            security,
-            [Middleware(AnswerHeaders, tell_log_time)],
-            AllowedOrigins(lambda: own_addresses, self._listen_address, security.allowed_origins),
-            lambda scope: self._of_addresses.take(address_of(scope)),
-        )
+        origins = AllowedOrigins(lambda: [self._listen_address], self._listen_address, security.allowed_origins)
+        return Entrance([door], partial(admit, desk), origins, self._requests, security.trusted_proxies)
 
     async def aclose(self) -> None:
         for upstream in self._upstreams.values():
@@ -137,7 +119,7 @@ def run(shards_file: str, listen_address: str, *, api_key: str | None = None) ->
     file = load_gateway_file(shards_file)
     configure_logs(NAME, os.environ)
     address = checked_address(listen_address, file.security)
-    tls = load_tls(file.security, address[0])
+    tls = tls_of_gateway(file.security, address[0])
     raise_descriptor_limit()
     with ListenAddress.for_gateway(address).bind() as listener, asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(_serve(file, shards_file, listen_address, listener, tls, api_key))
@@ -156,19 +138,9 @@ def checked_address(listen_address: str, security: SecurityConfig) -> tuple[str,
     return address
 
 
-def load_tls(security: SecurityConfig, host: str) -> NodeTls | None:
-    """None without TLS. CertificateError where a file is missing or unfit: it is one of a node that is called NAME."""
-    files = security.tls_files(NAME)
-    if files is None:
-        return None
-    return NodeTls.load(
-        files,
-        NAME,
-        # On all addresses of the machine (0.0.0.0) clients use one of its names, and find out whether it is there.
-        hosts=[] if _is_every_address(host) else [host],
-        require_client_certificates=security.require_client_certificates,
-        now=datetime.now(UTC),
-    )
+def tls_of_gateway(security: SecurityConfig, host: str) -> NodeTls | None:
+    """On all addresses of the machine (0.0.0.0), clients use one of its names, and find out whether it is there."""
+    return load_tls(security, NAME, [] if _is_every_address(host) else [host])
 
 
 def _is_every_address(host: str) -> bool:
@@ -202,12 +174,7 @@ def reload(gateway: ShardGateway, shards_file: str, tls: NodeTls | None) -> None
     else:
         _log.info("shards reloaded", shards=shard_map.names)
     if tls is not None:
-        try:
-            tls.reload(now=datetime.now(UTC))
-        except ConfigError as error:
-            _log.error("certificates not reloaded", code=error.code, error=str(error))
-        else:
-            _log.info("certificates reloaded", expires=f"{tls.expires_at:%Y-%m-%d}")
+        reload_tls(tls)
 
 
 async def _serve(
@@ -220,11 +187,8 @@ async def _serve(
 ) -> int:
     listener.listen(LISTEN_BACKLOG)
     server, gateway = make_server(file, listen_address, tls, partial(Upstream, api_key=api_key))
-    stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    for stop_signal in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(stop_signal, stop.set)
-    loop.add_signal_handler(signal.SIGHUP, reload, gateway, shards_file, tls)
+    stop = stop_signal()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload, gateway, shards_file, tls)
     serving = asyncio.create_task(server.serve(sockets=[listener]), name="http")
     _log.info("gateway started", shards=file.shard_map.names, listen_address=listen_address, tls=tls is not None)
     stopping = asyncio.create_task(stop.wait(), name="stop")

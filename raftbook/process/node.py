@@ -6,12 +6,10 @@ import asyncio
 import contextlib
 import os
 import random
-import resource
 import signal
 import socket
 import sys
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +17,7 @@ from structlog import get_logger
 
 from raftbook.config.checks import check_founding_admin
 from raftbook.config.cluster import Config
-from raftbook.errors import CertificateError, ConfigError, RaftbookError
+from raftbook.errors import ConfigError, RaftbookError
 from raftbook.listening import ListenAddress
 from raftbook.logs import configure_logs, traceback_of
 from raftbook.maintenance.joining import authority_of
@@ -28,25 +26,27 @@ from raftbook.node.event_log import log_assets
 from raftbook.node.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.node.service import NodeService
 from raftbook.offline.node_folder import refuse_backup
+from raftbook.process.node_app import server_of
+from raftbook.process.running import (
+    EXIT_DONE,
+    load_tls,
+    new_event_loop,
+    raise_descriptor_limit,
+    reload_tls,
+    stop_signal,
+)
 from raftbook.replication.network.transport import TcpPeerTransport, TlsContexts
 from raftbook.security.tls import NodeTls
-from raftbook.server.server import DRAIN_S, LISTEN_BACKLOG, HttpServer
+from raftbook.server.server import DRAIN_S, LISTEN_BACKLOG
 
 _log = get_logger()
 
-EXIT_DONE: Final = 0
 EXIT_REFUSED: Final = 1
 EXIT_HALTED: Final = 70
 """The node found itself unable to keep its promise, and stopped at once (EX_SOFTWARE of sysexits.h)."""
 
 HAND_OVER_S: Final = 2.0
 """On the way out: for another leader, while clients are served as ever."""
-
-EXPIRES_SOON: Final = timedelta(days=30)
-
-MAX_DESCRIPTORS: Final = 65_536
-MACOS_DESCRIPTORS: Final = 10_240
-"""What macOS always allows; more is up to its kernel's own limit."""
 
 UNTIL_INTERVAL_S: Final = 0.05
 
@@ -72,7 +72,9 @@ def run(
     node = config.node(node_id)
     refuse_backup(config.node_folder(node_id, data_dir))
     check_founding_admin(config, node_id)
-    tls = _load_tls(config, node_id)
+    if config.security.has_tls and config.security.ca_key_file is not None:
+        authority_of(config.security)  # Its faults are told now, and not when a machine wants to join.
+    tls = load_tls(config.security, node_id, [node.api.host])
     raise_descriptor_limit()
     with contextlib.ExitStack() as opened:
         # Before the folder, which a node that cannot listen must leave as it is.
@@ -95,72 +97,6 @@ def require_assertions() -> None:
             "Python runs without assertions, which a node needs to protect its log; start it without -O and "
             "with PYTHONOPTIMIZE unset"
         )
-
-
-def _load_tls(config: Config, node_id: str) -> NodeTls | None:
-    """CertificateError where a file is missing or unfit."""
-    security = config.security
-    files = security.tls_files(node_id)
-    if files is None:
-        return None
-    if security.ca_key_file is not None:
-        authority_of(security)  # Its faults are told now, and not when a machine wants to join.
-    tls = NodeTls.load(
-        files,
-        node_id,
-        hosts=[config.node(node_id).api.host],
-        require_client_certificates=security.require_client_certificates,
-        now=datetime.now(UTC),
-    )
-    _log_expiry(tls)
-    return tls
-
-
-def _reload_tls(tls: NodeTls) -> None:
-    """Renewed certificates, from the next handshakes on; what is unfit is told, and the old ones stay in use."""
-    try:
-        tls.reload(now=datetime.now(UTC))
-    except CertificateError as error:
-        _log.error("certificates not reloaded", code=error.code, error=str(error))
-    else:
-        _log.info("certificates reloaded", expires=f"{tls.expires_at:%Y-%m-%d}")
-        _log_expiry(tls)
-
-
-def _log_expiry(tls: NodeTls) -> None:
-    if tls.expires_at - datetime.now(UTC) < EXPIRES_SOON:
-        _log.warning(
-            "the certificate expires soon",
-            expires=f"{tls.expires_at:%Y-%m-%d}",
-            fix="run `raftbook certs renew ID`, then send SIGHUP to the node",
-        )
-
-
-def raise_descriptor_limit() -> None:
-    """To what the administrator allows: shells start processes with far fewer, for the sake of select()."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    failure: Exception | None = None
-    for most in (MAX_DESCRIPTORS, MACOS_DESCRIPTORS):
-        wanted = most if hard == resource.RLIM_INFINITY else min(hard, most)
-        # "Unlimited" is too many: a forked child closes every one up to the limit.
-        if soft != resource.RLIM_INFINITY and soft >= wanted:
-            return
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except (ValueError, OSError) as error:
-            failure = error
-        else:
-            return
-    _log.warning("the limit of open files could not be raised", limit=soft, error=str(failure))
-
-
-def new_event_loop() -> asyncio.AbstractEventLoop:
-    """The loop of uvloop where it is installed, asyncio's own elsewhere."""
-    try:
-        import uvloop  # noqa: PLC0415 (not on every platform)
-    except ImportError:
-        return asyncio.new_event_loop()
-    return uvloop.new_event_loop()
 
 
 def halt(error: BaseException) -> None:
@@ -220,14 +156,12 @@ async def _serve(
         # It builds the feed of every order that rests.
         service.attach(transport)
     # Before the node joins its peers, whom it would keep waiting.
-    server = HttpServer(service, tls=tls.for_clients if tls is not None else None)
+    server = server_of(service, tls.for_clients if tls is not None else None)
     await transport.start()
     service.start()
-    stop = asyncio.Event()
-    for stop_signal in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(stop_signal, stop.set)
+    stop = stop_signal()
     if tls is not None:
-        loop.add_signal_handler(signal.SIGHUP, _reload_tls, tls)
+        loop.add_signal_handler(signal.SIGHUP, reload_tls, tls)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     serving = asyncio.create_task(server.serve(sockets=[api_listener]), name="http")
     _log.info(

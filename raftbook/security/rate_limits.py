@@ -1,14 +1,17 @@
 """Limits how often each client may send requests: token buckets, one for each name, in a bounded table.
 
 A bucket is one number, the moment at which it will be full again (the virtual time of the generic cell rate algorithm,
-ITU-T I.371). Pure: the caller passes the time.
+ITU-T I.371).
 """
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Hashable
 from typing import Final
+
+from raftbook.errors import ProblemError
 
 MOST_BUCKETS: Final = 20_000
 _ROUNDING_S: Final = 1e-6
@@ -56,3 +59,34 @@ class RateLimiter:
         """
         used = [bucket for bucket in self._full_at_s.items() if bucket[1] > now_s]
         self._full_at_s = dict(deque(used, maxlen=self._most_buckets * 9 // 10))
+
+
+class RequestLimit:
+    """How many requests a second each client of this `kind` (address, key) may send. 0 means no limit."""
+
+    def __init__(self, kind: str, requests_per_s: int) -> None:
+        self._kind = kind
+        self._limiter = RateLimiter(requests_per_s)
+
+    @property
+    def is_set(self) -> bool:
+        return bool(self._limiter.rate_per_s)
+
+    def take(self, name: str) -> None:
+        """Counts one request of `name`. Raises a 429 problem if it is over its limit."""
+        if not self._limiter.rate_per_s:
+            return
+        wait_s = self._limiter.take(name, time.monotonic())
+        if wait_s > 0:
+            raise ProblemError(
+                429,
+                "rate_limited",
+                f"{self._kind} {name} sent more than {self._limiter.rate_per_s} requests in a second; nothing was "
+                "taken. Wait a moment and try again, send several commands in one request (POST /v1/commands), or ask "
+                "the operator to raise the limit in [limits]",
+                retry_after_s=wait_s,
+            )
+
+    def charge(self, name: str, count: int) -> None:
+        """Counts `count` requests of `name`, even beyond the limit."""
+        self._limiter.charge(name, time.monotonic(), count)

@@ -54,11 +54,12 @@ class ServerState:
         self.connections: set[ClientConnection] = set()
         self.tasks: set[asyncio.Task[None]] = set()
 
-    def run(self, work: Coroutine[None, None, None]) -> None:
+    def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         """Start a task, and hold it until it is done: the event loop does not."""
         task = asyncio.get_running_loop().create_task(work)
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
+        return task
 
 
 class ClientConnection(asyncio.Protocol):

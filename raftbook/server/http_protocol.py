@@ -10,8 +10,9 @@
 | the share of `max_held_body_bytes`, of bodies without an answer | 429 if no answer has begun, and the end |
 | `write_timeout_s`, in which a client takes nothing of its answer | the connection is cut |
 
-What is not HTTP gets a 400, and the end. A request for a WebSocket hands the connection to websocket_protocol.py.
-An offer of any other protocol is ignored. A client that closes its half of the connection still gets its answers.
+What is not HTTP gets a 400, and the end. If a door accepts a request for a WebSocket, the connection goes to
+websocket_protocol.py. An offer of any other protocol is ignored. A client that closes its half of the connection still
+gets its answers.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from structlog import get_logger
 
 from raftbook.errors import ProblemError
 from raftbook.server.connection import ClientConnection, ServerState, answer_head, last_answer
+from raftbook.server.conversation import IS_HANDSHAKE, Begin
 from raftbook.server.formats.problems import draining_problem
 from raftbook.server.quota import Share
 from raftbook.server.request_head import RequestHead
@@ -139,7 +141,7 @@ class NodeHttpProtocol(ClientConnection):
             except httptools.HttpParserUpgrade as upgrade:
                 assert self._offer is not None
                 if self._offer.asks_for_websocket:
-                    self._open_websocket(self._offer)
+                    self._shake_hands(self._offer)
                     return
                 # The parser takes all that follows an offer for the other protocol, even the body. So a new parser
                 # reads the request again without the offer (RFC 9110, section 7.8).
@@ -243,6 +245,18 @@ class NodeHttpProtocol(ClientConnection):
             self.state.run(self._exchanges[0].run(self.state.app))
         self.read_on()
 
+    def upgrade(self, fields: list[tuple[bytes, bytes]], begin: Begin) -> None:
+        """A door has accepted the handshake: hand the connection over."""
+        assert self._offer is not None
+        if self.transport.is_closing():
+            return
+        self._exchanges.clear()
+        self.state.connections.discard(self)
+        websocket = NodeWebSocketProtocol(self.state, self.bodies, self.on_closed)
+        self.transport.set_protocol(websocket)
+        websocket.connection_made(self.transport)
+        websocket.open(self._offer, fields, begin)
+
     def give_up(self, problem: ProblemError) -> None:
         """The application has failed: end the connection, with `problem` as the answer if none has begun."""
         self._close_with(None if self._exchanges[0].has_begun else problem)
@@ -306,18 +320,19 @@ class NodeHttpProtocol(ClientConnection):
             "client": self.client,
         }
 
-    def _open_websocket(self, head: RequestHead) -> None:
+    def _shake_hands(self, head: RequestHead) -> None:
         if self._exchanges:
             detail = "the connection still has unanswered requests; wait for the answers before you open a WebSocket"
             self._end(ProblemError(400, "malformed_request", detail))
             return
         self._parser = None
-        self._is_over = True
-        self.state.connections.discard(self)
-        websocket = NodeWebSocketProtocol(self.state, self.bodies, self.on_closed)
-        self.transport.set_protocol(websocket)
-        websocket.connection_made(self.transport)
-        websocket.open(head, self._scope(head))
+        self._is_over = self._is_paused = True  # A client waits for the answer before it sends anything else.
+        self.transport.pause_reading()
+        _log.info("websocket asked for", client=self.client, target=head.target.decode("ascii"))
+        exchange = Exchange(self, {**self._scope(head), IS_HANDSHAKE: True}, keep_alive=False, expects_continue=False)
+        exchange.end_body()
+        self._exchanges.append(exchange)
+        self.state.run(exchange.run(self.state.app))
 
     def _expect(self, expected: Expected) -> None:
         self._expected = expected
@@ -463,7 +478,11 @@ class Exchange:
         if self._is_over:
             return
         if message["type"] == "http.response.start":
-            self._begin(message["status"], message["headers"])
+            if message["status"] == HTTPStatus.SWITCHING_PROTOCOLS:
+                self.disconnect()
+                self._connection.upgrade(message["headers"], message["begin"])
+            else:
+                self._begin(message["status"], message["headers"])
             return
         body = b"" if self.is_head else message.get("body", b"")
         self._connection.transport.writelines((self._head, body))

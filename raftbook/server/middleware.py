@@ -5,27 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-import structlog
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftbook.errors import ProblemError
 from raftbook.security.client_addresses import TrustedProxies
-from raftbook.server.formats.problems import internal_error, problem_response
-
-_log = structlog.get_logger()
+from raftbook.server.formats.problems import problem_response, unexpected
 
 
 @dataclass
 class AnswerHeaders:
-    """Adds `headers` to every answer and to every handshake of a WebSocket. Calls `headers` when the answer is sent."""
+    """Adds `headers` to every answer. Calls `headers` when the answer is sent."""
 
     app: ASGIApp
     headers: Callable[[Scope], Mapping[str, str]]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def send_with_headers(message: Message) -> None:
-            if message["type"] in ("http.response.start", "websocket.accept", "websocket.http.response.start"):
+            if message["type"] == "http.response.start":
                 # Starlette's classes for headers would take longer than the rest of this.
                 added = [(name.lower().encode(), value.encode()) for name, value in self.headers(scope).items()]
                 message["headers"] = [*message.get("headers", ()), *added]
@@ -48,8 +45,7 @@ class Checked:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         answer: ASGIApp = self.app
         try:
-            if scope["type"] != "lifespan":
-                self.check(scope)
+            self.check(scope)
         except ProblemError as problem:
             answer = self.refuse(problem)
         await answer(scope, receive, send)
@@ -92,8 +88,8 @@ class UnexpectedErrors:
 
         try:
             await self.app(scope, receive, send_and_note)
-        except Exception:
-            _log.exception("unexpected error", method=scope.get("method"), path=scope.get("path"))
+        except Exception as error:
+            problem = unexpected(error, method=scope["method"], path=scope["path"])
             if started:
                 raise
-            await problem_response(internal_error())(scope, receive, send)
+            await problem_response(problem)(scope, receive, send)

@@ -24,13 +24,10 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from raftbook.config.cluster import is_loopback
 from raftbook.errors import ProblemError
 from raftbook.security.signing import CLUSTER_ID_HEADER, KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
+from raftbook.server.conversation import is_handshake
 from raftbook.server.formats.problems import problem_response
 
 _LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost", "[::1]")
-_PAGE_SCHEMES: Final = {"http": "http", "https": "https", "ws": "http", "wss": "https"}
-"""By the scheme of a request: the scheme of pages that may send it."""
-_CLEAR_SCHEMES: Final = frozenset({"http", "ws"})
-"""Schemes of requests whose Host must be checked. Over TLS, the browser has compared it with the certificate."""
 _READING_METHODS: Final = frozenset({"GET", "HEAD"})
 
 _PREFLIGHT_HEADERS: Final = {
@@ -81,7 +78,7 @@ class AllowedOrigins:
 
 @dataclass
 class OnlyOwnPages:
-    """ASGI middleware: only the cluster's pages may read answers. Other pages get 403 for all but a GET.
+    """ASGI middleware: only the cluster's pages may read answers. Other pages get 403 for all but a plain GET.
 
     A request for a host name that is not this node's gets 403 too. `refuse` makes these answers.
     """
@@ -91,8 +88,7 @@ class OnlyOwnPages:
     refuse: Callable[[ProblemError], ASGIApp] = problem_response
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        is_http = scope["type"] == "http"
-        headers = Headers(scope=scope) if is_http or scope["type"] == "websocket" else Headers()
+        headers = Headers(scope=scope)
         host: str | None = headers.get("host")
         origin: str | None = headers.get("origin")
 
@@ -104,7 +100,8 @@ class OnlyOwnPages:
                 answer.add_vary_header("Origin")
             await send(message)
 
-        if host is not None and scope["scheme"] in _CLEAR_SCHEMES and not self.origins.is_known_host(host):
+        # Over TLS, the browser has compared the host with the certificate.
+        if host is not None and scope["scheme"] == "http" and not self.origins.is_known_host(host):
             problem = ProblemError(
                 403,
                 "foreign_host",
@@ -115,13 +112,13 @@ class OnlyOwnPages:
             await self.refuse(problem)(scope, receive, send)
         elif origin is None:
             await self.app(scope, receive, send)
-        elif self.origins.allows(origin, _PAGE_SCHEMES[scope["scheme"]], host or ""):
-            if is_http and scope["method"] == "OPTIONS" and "access-control-request-method" in headers:
+        elif self.origins.allows(origin, scope["scheme"], host or ""):
+            if scope["method"] == "OPTIONS" and "access-control-request-method" in headers:
                 allowed = {"Access-Control-Allow-Origin": origin, **_PREFLIGHT_HEADERS}
                 await Response(status_code=204, headers=allowed)(scope, receive, send)
             else:
                 await self.app(scope, receive, send_readable)
-        elif is_http and scope["method"] in _READING_METHODS:
+        elif scope["method"] in _READING_METHODS and not is_handshake(scope):
             await self.app(scope, receive, send)
         else:
             problem = ProblemError(

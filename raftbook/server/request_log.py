@@ -14,9 +14,10 @@ import structlog
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from raftbook.desk.caller import key_id_in
-from raftbook.doors.v1.http.metrics import RequestCounts
+from raftbook.server.figures import RequestCounts
 
+KEY_ID: Final = "raftbook.key_id"
+"""A door notes the id of the caller's key under this name in the scope."""
 SLOW_S: Final = 10.0
 """Requests that take longer are logged at level info."""
 
@@ -45,9 +46,6 @@ class RequestLog:
         self._numbers = itertools.count(1)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http":
-            await self._app(scope, receive, send)
-            return
         began_at = self._clock()
         request_id = _given_id(scope) or f"{self._prefix}-{next(self._numbers)}"
         status = _NOT_ANSWERED
@@ -82,7 +80,7 @@ class RequestLog:
                 status=status,
                 took_ms=round(1e3 * took_s, 3),
                 client=f"{address}:{port}" if port else address,  # The port of a client behind a proxy is unknown.
-                key_id=key_id_in(scope),
+                key_id=scope.get(KEY_ID),
             )
 
 

@@ -16,14 +16,11 @@ from starlette.types import ASGIApp
 from structlog import get_logger
 
 from raftbook.config.cluster import LimitsConfig
-from raftbook.doors.binance import with_binance
-from raftbook.doors.v1.door import make_app
-from raftbook.doors.v1.http.metrics import ServerFigures
 from raftbook.errors import ProblemError
 from raftbook.listening import Acceptor, connect_protocol
-from raftbook.node.service import NodeService
 from raftbook.security.client_addresses import source_of
 from raftbook.server.connection import ClientConnection, ServerState, last_answer
+from raftbook.server.figures import ServerFigures
 from raftbook.server.http_protocol import QUIET_S, NodeHttpProtocol
 from raftbook.server.quota import Share, quota_of_bodies, quota_of_connections
 
@@ -183,14 +180,3 @@ class BoundedServer:
         self._connecting.discard(task)
         if not task.cancelled():
             task.result()  # Raises what nobody foresaw, and the node halts.
-
-
-class HttpServer(BoundedServer):
-    """A node's."""
-
-    def __init__(self, service: NodeService, *, tls: ssl.SSLContext | None = None) -> None:
-        def make(figures: Callable[[], ServerFigures]) -> ASGIApp:
-            app = make_app(service, server=figures)
-            return with_binance(app, service) if service.config.binance.enabled else app
-
-        super().__init__(make, service.config.limits, tls=tls)

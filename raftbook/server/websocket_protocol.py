@@ -1,9 +1,9 @@
-"""One WebSocket connection of a node, on the I/O-free protocol of `websockets`, with a shorter way for the many.
+"""One WebSocket connection, on the I/O-free protocol of `websockets`. It is the Socket of a door's Conversation.
 
-The application finds this object in its scope, under `extensions`, as FRAMES_EXTENSION. It writes whole frames to it:
-those of a server are not masked, so the same bytes do for all subscribers, and nothing is copied or encoded here.
+A door writes whole frames: those of a server are not masked, so the same bytes do for all subscribers, and nothing is
+copied or encoded here.
 
-What a client can do with frames that the application never sees is bounded here:
+What a client can do with frames that the door never sees is bounded here:
 
 | bound | at the bound |
 |---|---|
@@ -22,26 +22,34 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from http import HTTPStatus
 from typing import Final
 
-from starlette.types import Message, Scope
 from structlog import get_logger
 from websockets.frames import Frame, Opcode
-from websockets.http11 import Request, Response
+from websockets.http11 import Request
 from websockets.protocol import SEND_EOF
 from websockets.server import ServerProtocol
 
 from raftbook.errors import ProblemError
 from raftbook.server.client_frames import frame_bytes, read_plain_frames
-from raftbook.server.connection import ClientConnection, ServerState, answer_head, last_answer
+from raftbook.server.connection import ClientConnection, ServerState, last_answer
+from raftbook.server.conversation import (
+    GOING_AWAY,
+    INTERNAL_ERROR,
+    INVALID_TEXT,
+    MESSAGE_TOO_BIG,
+    POLICY_VIOLATION,
+    TRY_AGAIN_LATER,
+    Begin,
+    Conversation,
+)
+from raftbook.server.formats.problems import unexpected
 from raftbook.server.quota import Share
 from raftbook.server.request_head import RequestHead
 
 _log = get_logger()
-
-FRAMES_EXTENSION: Final = "raftbook.frames"
 
 MAX_FRAME_BYTES: Final = 64 << 10
 """Of a client's message; a larger one closes the connection (1009)."""
@@ -53,12 +61,6 @@ CLOSE_TIMEOUT_S: Final = 10.0
 """For the client to take what it was sent and the close frame; then the connection is cut."""
 LEAVING_CLOSE_TIMEOUT_S: Final = 1.0
 """The same when the node shuts down: it does not wait for clients that do not read."""
-GOING_AWAY: Final = 1001
-INVALID_TEXT: Final = 1007
-POLICY_VIOLATION: Final = 1008
-MESSAGE_TOO_BIG: Final = 1009
-INTERNAL_ERROR: Final = 1011
-TRY_AGAIN_LATER: Final = 1013
 
 SLICE_BYTES: Final = 8 << 10
 """The smallest frames are of six bytes, and cost the loop some 15 ms by then."""
@@ -69,28 +71,19 @@ MAX_TINY_FRAGMENTS_PER_S: Final = 5_000
 empty fragment, so those two are not counted either."""
 MAX_FRAGMENTS: Final = 256
 MAX_PONG_BACKLOG_BYTES: Final = 1 << 20
-
-DISCONNECT: Final = {"type": "websocket.disconnect", "code": 1005}
+_CONTROL_BIT: Final = 0x08
+"""In the first byte of a ping, a pong and a close frame."""
 
 
 class NodeWebSocketProtocol(ClientConnection):
-    """A FrameSocket of the gateway (see desk/feeds/outlet.py)."""
-
-    on_leave: Callable[[], None] | None = None
-    """Set by the application: tell the client that the node leaves."""
-    is_busy: Callable[[], bool] | None = None
-    """Set by the application: answers are due on this connection."""
-    take_texts: Callable[[Sequence[bytes]], int] | None = None
-    """Set by the application: takes so many of these text messages at once; what follows waits for its turn."""
-
     def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
         self._library = ServerProtocol(max_size=MAX_FRAME_BYTES)
         self._is_open = False
-        self._messages: asyncio.Queue[Message] = asyncio.Queue()
-        """For the application. While it has not taken all, nothing more is read."""
+        self._conversation: Conversation | None = None
+        self._holding: asyncio.Task[None] | None = None
         self._untaken = b""
-        """What came and waits: for a turn of the loop, for the application, or for the end of its frame."""
+        """What came and waits: for a turn of the loop, for the door, or for the end of its frame."""
         self._is_paused = False
         self._fragments: list[bytes] = []
         self._is_text = False
@@ -104,8 +97,8 @@ class NodeWebSocketProtocol(ClientConnection):
 
     # The handshake.
 
-    def open(self, head: RequestHead, scope: Scope) -> None:
-        """Take over a connection on which this request for a WebSocket came."""
+    def open(self, head: RequestHead, fields: list[tuple[bytes, bytes]], begin: Begin) -> None:
+        """Takes over a connection, and answers its handshake with these further `fields`."""
         self._library.receive_data(head.to_bytes())
         requests = self._library.events_received()
         if not requests:
@@ -116,65 +109,46 @@ class NodeWebSocketProtocol(ClientConnection):
             return
         assert isinstance(requests[0], Request)
         response = self._library.accept(requests[0])
-        if response.status_code != 101:
-            self._library.send_response(response)
-            self._write_of_library()
+        for name, value in fields:
+            response.headers[name.decode("latin-1")] = value.decode("latin-1")
+        self._library.send_response(response)
+        self._write_of_library()
+        if response.status_code != HTTPStatus.SWITCHING_PROTOCOLS:
             return
-        # A client waits for the answer before it sends anything else.
-        self._pause()
-        self._messages.put_nowait({"type": "websocket.connect"})
-        websocket_scope = {
-            **scope,
-            "type": "websocket",
-            "scheme": "wss" if self.is_encrypted else "ws",
-            "subprotocols": [],
-            "extensions": {FRAMES_EXTENSION: self, "websocket.http.response": {}},
-        }
-        _log.info("websocket asked for", client=self.client, target=head.target.decode("ascii"))
-        self.state.run(self._run(websocket_scope, response))
-
-    async def _run(self, scope: Scope, response: Response) -> None:
-        """Have the application accept the connection with `response`, or refuse it, and serve it to its end."""
-        refusal: Message = {"status": HTTPStatus.FORBIDDEN, "headers": [(b"content-length", b"0")]}
-
-        async def send(message: Message) -> None:
-            nonlocal refusal
-            assert not self._is_open, "the application writes and closes by its FrameSocket"
-            if self.transport.is_closing():
-                return
-            if message["type"] == "websocket.accept":
-                for name, value in message["headers"]:
-                    response.headers[name.decode("latin-1")] = value.decode("latin-1")
-                self._library.send_response(response)
-                self._write_of_library()
-                self._is_open = True
-            elif message["type"] == "websocket.http.response.start":
-                refusal = message
-            else:  # The body of the refusal, or `websocket.close`, which is a refusal without words.
-                head = answer_head(refusal["status"], refusal["headers"], is_last=True)
-                self.transport.write(head + message.get("body", b""))
-                self.transport.close()
-
+        self._is_open = True
         try:
-            await self.state.app(scope, self._receive, send)
-        except Exception:  # noqa: BLE001 (it ends this connection and no other)
-            _log.exception("websocket failed", path=scope["path"][:200])
-        finally:
-            if self._cut_at is None:
-                self.transport.close()
-
-    async def _receive(self) -> Message:
-        message = await self._messages.get()
-        if self._is_paused and self._messages.empty():
-            # Not at once: the application is to see this message before it is offered the next ones.
-            self.loop.call_soon(self._read_on)
-        return message
+            self._conversation = begin(self)
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            self._fail(error)
+        self._read_on()
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._messages.put_nowait(DISCONNECT)
+        self._end_conversation()
         # The library and its parser refer to each other, and a node's garbage collector would not find them.
         vars(self._library).clear()
+
+    def _end_conversation(self) -> None:
+        """The door hears of it in a later turn of the loop, since it may be writing right now."""
+        self._is_open = False
+        conversation, self._conversation = self._conversation, None
+        if conversation is not None:
+            self.state.run(self._close(conversation))
+
+    async def _close(self, conversation: Conversation) -> None:
+        if self._holding is not None:
+            await self._holding
+        await self._guarded(conversation.closed())
+
+    async def _guarded(self, work: Coroutine[None, None, None]) -> None:
+        try:
+            await work
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        unexpected(error, client=self.client)
+        self.end(INTERNAL_ERROR, "the server had an internal error; its log has the details")
 
     # What came.
 
@@ -184,6 +158,10 @@ class NodeWebSocketProtocol(ClientConnection):
         if not self._is_paused:
             self._take()
 
+    def resume_writing(self) -> None:
+        super().resume_writing()
+        self.loop.call_soon(self._read_on)
+
     def _pause(self) -> None:
         self._is_paused = True
         if not self.transport.is_closing():
@@ -191,7 +169,7 @@ class NodeWebSocketProtocol(ClientConnection):
 
     def _read_on(self) -> None:
         """Take what waits, and read more unless there is too much of it."""
-        if self.transport.is_closing() or (self._is_open and not self._messages.empty()):
+        if self.transport.is_closing() or self._is_waiting:
             return
         self._is_paused = False
         self._take()
@@ -213,26 +191,25 @@ class NodeWebSocketProtocol(ClientConnection):
             return
         self._untaken = came[taken_bytes:]
         self._count_unfinished()
-        if self._is_open and not self._messages.empty():
+        if self._untaken and self._is_waiting:
             self._pause()
         elif len(data) < len(came):
             self._pause()
             self.loop.call_soon(self._read_on)
 
     def _take_frames(self, data: bytes) -> int:
-        """Take all frames that are whole, and return how many bytes they have.
+        """Takes the frames that are whole, as long as the door listens. Returns how many bytes they have.
 
-        The application takes plain text frames at once, where it can; the library gets all others, one by one. For a
-        queue, a task and a parser between would be most of what an order costs here.
+        Plain text frames go straight to the door. The library gets all others, one by one: its parser would be most of
+        what an order costs here.
         """
         at = 0
         while at < len(data) and not self.transport.is_closing():
-            if self._may_take_at_once:
-                assert self.take_texts is not None
-                plain = read_plain_frames(data, at)
-                if plain.payloads and (taken := self.take_texts(plain.payloads)):
-                    at = plain.ends[taken - 1]
-                    continue
+            if self._is_waiting and not data[at] & _CONTROL_BIT:
+                break
+            if self._is_open and not self._fragments and (plain := read_plain_frames(data, at)).payloads:
+                at = plain.ends[self._hand_over(plain.payloads, is_text=True) - 1]
+                continue
             size = frame_bytes(data, at)
             if size is None or (at + size > len(data) and size <= MAX_WHOLE_FRAME_BYTES):
                 break
@@ -245,15 +222,17 @@ class NodeWebSocketProtocol(ClientConnection):
         return at
 
     @property
-    def _may_take_at_once(self) -> bool:
-        """Nothing waits before what comes now, not even the beginning of its message."""
-        return (
-            self.take_texts is not None
-            and self._messages.empty()
-            and not self._fragments
-            and self.writable.is_set()
-            and self.is_open
-        )
+    def _is_waiting(self) -> bool:
+        """Whether messages have to wait. After the end they are dropped."""
+        return self._is_open and not self.is_listening
+
+    def _hand_over(self, messages: Sequence[bytes], *, is_text: bool) -> int:
+        assert self._conversation is not None, "it is open"
+        try:
+            return self._conversation.take(messages, is_text)
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            self._fail(error)
+            return len(messages)
 
     def _take_frame(self, frame: Frame) -> None:
         """One that the library has found right, and answered if it is a ping or a close frame."""
@@ -277,13 +256,13 @@ class NodeWebSocketProtocol(ClientConnection):
             self.end(MESSAGE_TOO_BIG, f"a message of more than {MAX_FRAGMENTS} fragments")
 
     def _take_message(self, message: bytes) -> None:
-        if not self._is_text:
-            self._messages.put_nowait({"type": "websocket.receive", "bytes": message})
-        elif not (self._may_take_at_once and message.isascii() and self.take_texts and self.take_texts([message])):
-            try:
-                self._messages.put_nowait({"type": "websocket.receive", "text": message.decode()})
-            except UnicodeDecodeError:
-                self._library.fail(INVALID_TEXT, "a text message must be valid UTF-8")
+        try:
+            if self._is_text:
+                message.decode()
+        except UnicodeDecodeError:
+            self._library.fail(INVALID_TEXT, "a text message must be valid UTF-8")
+        else:
+            self._hand_over([message], is_text=self._is_text)
 
     def _count(self, kind: str, most_per_s: int) -> None:
         now_s = self.loop.time()
@@ -308,24 +287,36 @@ class NodeWebSocketProtocol(ClientConnection):
         if answers and not self.transport.is_closing():
             self.transport.write(b"".join(answers))
             if SEND_EOF in answers:
-                self._is_open = False
-                self._messages.put_nowait(DISCONNECT)
+                self._end_conversation()
                 self.transport.close()
 
-    # What the application uses.
+    # What the door uses.
 
     @property
     def is_open(self) -> bool:
         return self._is_open and not self.transport.is_closing()
+
+    @property
+    def is_listening(self) -> bool:
+        return self._holding is None and self.writable.is_set() and self.is_open
+
+    @property
+    def is_busy(self) -> bool:
+        return self._holding is not None or (self._conversation is not None and self._conversation.is_busy)
 
     def write_frames(self, frames: bytes) -> None:
         """Whole frames, one or many. A connection that is closing or closed takes none."""
         if self.is_open:
             self.transport.write(frames)
 
-    async def drained(self) -> None:
-        """Returns when little is buffered, or the connection is gone."""
-        await self.writable.wait()
+    def hold(self, work: Coroutine[None, None, None]) -> None:
+        assert self._holding is None, "no message is taken meanwhile"
+        self._holding = self.state.run(self._hold(work))
+
+    async def _hold(self, work: Coroutine[None, None, None]) -> None:
+        await self._guarded(work)
+        self._holding = None
+        self._read_on()
 
     def end(self, code: int, reason: str) -> None:
         """Send the close frame after all that was written, and cut the connection when that takes too long."""
@@ -333,10 +324,7 @@ class NodeWebSocketProtocol(ClientConnection):
             return
         self._library.send_close(code, reason)
         self._write_of_library()
-        self._is_open = False
-        self._messages.put_nowait(DISCONNECT)
-        # Whoever waits until the client has read something need not wait any more.
-        self.writable.set()
+        self._end_conversation()
         # The client's own close frame is to be read.
         self.loop.call_soon(self._read_on)
         self._cut_at = self.loop.time() + (LEAVING_CLOSE_TIMEOUT_S if self.is_leaving else CLOSE_TIMEOUT_S)
@@ -361,15 +349,15 @@ class NodeWebSocketProtocol(ClientConnection):
 
     def leave(self) -> None:
         self.is_leaving = True
-        if self.on_leave is not None:
-            self.on_leave()
+        if self._conversation is not None:
+            self._conversation.leave()
 
     def close_if_quiet(self) -> None:
         if not self.is_leaving:
             self.leave()  # It came while the server was leaving already.
         # A client that does not read its answers is not waited for.
         has_asked = self.writable.is_set() and self._is_paused
-        if not has_asked and (self.is_busy is None or not self.is_busy()):
+        if not has_asked and not self.is_busy:
             self.end(GOING_AWAY, "the node is shutting down")
 
     def close_soon(self) -> None:

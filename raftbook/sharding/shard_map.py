@@ -20,11 +20,11 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, cast
 
 from msgspec import Meta, Struct
 
-from raftbook.desk.submissions import refused_report
-from raftbook.doors.v1.reading.query import nearest
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.json_format import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field
 from raftbook.json_format.fields import expected_of
+from raftbook.json_format.views import refused_report
+from raftbook.near_names import nearest
 from raftbook.vocabulary.commands import TABLE, Route
 from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN
 

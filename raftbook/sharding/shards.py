@@ -11,14 +11,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final, cast
 
 import httpx
-from starlette.responses import Response
 
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
 from raftbook.client.transport.answers import Answer as ShardAnswer
-from raftbook.desk.submissions import answer_to_unaccepted
-from raftbook.doors.v1.http.endpoint import Answer
-from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, WrongSymbolError
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.problems import problem_of
 from raftbook.sharding.shard_map import Element, OrderName, Outcome, Routed, Shard, ShardMap, join, split
@@ -93,18 +90,6 @@ class Shards:
         self.map = shard_map
         self.upstreams = upstreams
 
-    async def submit_one(self, fields: Mapping[str, object], wait_s: float) -> Answer | Response:
-        """The answer to a single command, as a node gives it. Raises InvalidCommandError or ProblemError."""
-        element = await self.placed(self.map.route(fields), {})
-        (report,) = await self._reports([element], wait_s)
-        if report["status"] == "rejected" and report["origin"] is None and "shards" not in report:
-            raise _refusal(report)
-        log_index = report["log_index"]
-        assert log_index is None or isinstance(log_index, int)
-        if report["status"] == "accepted":
-            return Answer(report, log_index)
-        return answer_to_unaccepted(report, log_index, wait_s)
-
     async def submit(self, commands: Sequence[Mapping[str, object] | InvalidCommandError], wait_s: float) -> list[Json]:
         """The reports of `commands`, in order. A command that belongs to no shard has a report that says so."""
         elements: list[Element] = []
@@ -119,7 +104,7 @@ class Shards:
                 elements.append(element)
             except (InvalidCommandError, ProblemError) as error:
                 elements.append(error)
-        return await self._reports(elements, wait_s)
+        return await self.reports(elements, wait_s)
 
     async def placed(self, routed: Routed, new_orders: Mapping[OrderName, str]) -> Routed:
         """The command with its shards. `new_orders` are still on their way, so no shard can be asked for them."""
@@ -141,7 +126,7 @@ class Shards:
             raise ProblemError(404, "unknown_order", detail, members={"near": []})
         return next(iter(having))
 
-    async def _reports(self, elements: Sequence[Element], wait_s: float) -> list[Json]:
+    async def reports(self, elements: Sequence[Element], wait_s: float) -> list[Json]:
         """Raises the errors of `join`, with a problem for an unknown outcome."""
         documents = split(elements)
         submitting = (self.upstreams[shard].submit(given, wait_s) for shard, given in documents.items())
@@ -178,13 +163,3 @@ def problem_from(shard: str, error: RaftbookError) -> ProblemError:
     return ProblemError(
         status, code, detail, members={**problem.members, "shard": shard}, retry_after_s=problem.retry_after_s
     )
-
-
-def _refusal(report: Json) -> RaftbookError:
-    """The error that a node gives for a single command that it did not take, from its report in an array."""
-    detail, field = str(report["detail"]), report.get("field")
-    if report["reason"] == InvalidCommandError.code:
-        return InvalidCommandError(detail, str(field) if field is not None else None)
-    if report["reason"] == WrongSymbolError.code:
-        return WrongSymbolError(detail, "symbol")
-    return ProblemError(403, str(report["reason"]), detail, members={"shard": report["shard"]})

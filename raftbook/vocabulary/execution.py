@@ -293,3 +293,17 @@ class Execution:
 
     def _values(self) -> tuple[object, ...]:
         return self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, self.order, self.events
+
+
+@final
+@mypyc_attr(acyclic=True)
+class Report:
+    """What became of one submission; `execution` is None while it is pending."""
+
+    # Compiled, a NamedTuple takes ten times as long to make.
+    __slots__ = ("execution", "origin", "sequence")
+
+    def __init__(self, origin: str, sequence: int, execution: Execution | None) -> None:
+        self.origin = origin
+        self.sequence = sequence
+        self.execution = execution

@@ -10,13 +10,12 @@ import msgspec
 import pytest
 
 from raftbook.config.cluster import SecurityConfig
-from raftbook.doors.binance import with_binance
-from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_json, dumps
 from tests.binance.signing import Trader
 from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import KEYS
 from tests.support.money import MONEY
+from tests.support.server import with_binance
 from tests.support.single_node import single_node
 
 if TYPE_CHECKING:
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
 @asynccontextmanager
 async def open_market(service: NodeService | DirectService) -> AsyncIterator[httpx.AsyncClient]:
     """A client of the node. In SPOT, alice has money to buy from bob."""
-    transport = httpx.ASGITransport(with_binance(make_app(service), service))
+    transport = httpx.ASGITransport(with_binance(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         for commands in (MONEY[:1], MONEY[1:]):  # The others need the level.
             reports = (await client.post("/v1/commands", json=[*commands])).json()

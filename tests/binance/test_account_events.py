@@ -12,12 +12,10 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 
 from raftbook.desk.feeds import staleness
-from raftbook.doors.binance import with_binance
 from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.shapes import order_status
 from raftbook.doors.binance.websocket import MessageSession
 from raftbook.doors.binance.ws_api import PATH
-from raftbook.doors.v1.door import make_app
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, RevokeKey
@@ -25,7 +23,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderStatus
 from tests.binance.ws_client import WsClient, open_ws
 from tests.support.direct_service import START_TIME, DirectService, make_config
 from tests.support.keyed_venue import ALICES_READER
-from tests.support.server import free_listener, serve
+from tests.support.server import free_listener, serve, with_binance
 from tests.support.stream_client import open_deaf_stream
 
 ACCOUNTS = ("alice", "bob", "carol")
@@ -92,7 +90,7 @@ LIMIT = {"symbol": "SPOT", "type": "LIMIT", "timeInForce": "GTC"}
 
 @pytest.fixture
 async def url(direct, direct_service):
-    async with serve(with_binance(make_app(direct_service), direct_service)) as url:
+    async with serve(with_binance(direct_service)) as url:
         yield url
 
 
@@ -276,10 +274,10 @@ async def test_a_client_that_has_missed_events_must_connect_again(listener, dire
 
 async def test_a_client_that_reads_too_slowly_must_connect_again():
     service = DirectService(make_config(subscriber_backlog_bytes=4096))
-    app, listener = make_app(service), free_listener()
+    app, listener = with_binance(service), free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-    figures = app.state.stream.delivery.figures
-    async with serve(with_binance(app, service), listener) as url, open_deaf_stream(url, PATH) as deaf:
+    figures = app.desk.delivery.figures
+    async with serve(app, listener) as url, open_deaf_stream(url, PATH) as deaf:
         client = WsClient(deaf.connection, service, "alice")
         await client.say("userDataStream.subscribe.signature", **client.signed())
         service.execute(RaiseLevel(NEWEST_LEVEL))
@@ -303,7 +301,7 @@ async def test_a_node_that_is_cut_off_sends_its_listeners_to_another_one(listene
 
 async def test_when_its_key_is_revoked_a_client_hears_that_and_nothing_more(keyed_service):
     async with (
-        serve(with_binance(make_app(keyed_service), keyed_service)) as url,
+        serve(with_binance(keyed_service)) as url,
         open_ws(url, keyed_service, ALICES_READER) as client,
     ):
         await client.done("userDataStream.subscribe.signature", **client.signed())

@@ -7,13 +7,11 @@ import pytest
 
 from raftbook.config.cluster import BinanceConfig
 from raftbook.config.cluster_file import load_config
-from raftbook.doors.binance import with_binance
-from raftbook.doors.v1.door import make_app
-from raftbook.server.server import HttpServer
+from raftbook.process.node_app import server_of
 from tests.binance.test_market import enter, get
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import order
-from tests.support.server import free_listener, url_of
+from tests.support.server import free_listener, url_of, with_binance
 
 SYMBOL = "Mandatory parameter 'symbol' was not sent, was empty/null, or malformed."
 
@@ -62,7 +60,7 @@ async def test_a_body_is_a_form_whatever_it_is_called_and_the_query_wins(direct)
 
 async def test_requests_are_counted_and_limited_as_everywhere():
     service = DirectService(make_config(address_requests_per_s=3))
-    app = with_binance(make_app(service), service)
+    app = with_binance(service)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         (limit,) = (await get(client, "exchangeInfo"))["rateLimits"]
         assert limit == {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1, "limit": 180}
@@ -93,7 +91,7 @@ async def test_a_node_serves_it_where_the_configuration_says_so(is_enabled):
     config = make_config()
     config = type(config)(cluster=config.cluster, nodes=config.nodes, binance=BinanceConfig(enabled=is_enabled))
     listener = free_listener()
-    server = HttpServer(DirectService(config))
+    server = server_of(DirectService(config))
     server.start([listener])
     try:
         async with httpx.AsyncClient(base_url=url_of(listener)) as client:

@@ -9,14 +9,13 @@ import httpx
 import msgspec
 import pytest
 
-from raftbook.doors.binance import with_binance
-from raftbook.doors.v1.door import make_app
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import RevokeKey, Tick
 from raftbook.vocabulary.types import Role
 from tests.binance.signing import Trader, done, ed25519, refused
 from tests.support.api_keys import KeyAuth, creation_of, key_of
 from tests.support.keyed_venue import ADMIN, ALICE, ALICES_READER, BOB, BOTH, READER
+from tests.support.server import with_binance
 
 LIMIT = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": "1", "price": "9.50"}
 MALFORMED = "Mandatory parameter '{}' was not sent, was empty/null, or malformed."
@@ -34,7 +33,7 @@ async def service(keyed_service):
 
 @pytest.fixture
 async def client(service):
-    transport = httpx.ASGITransport(with_binance(make_app(service), service))
+    transport = httpx.ASGITransport(with_binance(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         yield client
 
@@ -108,7 +107,7 @@ async def test_without_a_master_secret_hmac_is_refused(service):
         (msgspec.structs.replace(service.config, security=security), WRONG_SIGNATURE),
     ):
         service.config = config
-        transport = httpx.ASGITransport(with_binance(make_app(service), service))
+        transport = httpx.ASGITransport(with_binance(service))
         async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
             alice = Trader(client, service, ALICE)
             alice.sign = lambda signed: hmac.digest(secret.encode(), signed.encode(), "sha256").hex()

@@ -14,17 +14,16 @@ from websockets.exceptions import ConnectionClosed
 
 from raftbook.config.cluster import BinanceConfig
 from raftbook.desk.feeds import staleness
-from raftbook.doors.binance import streams, with_binance
+from raftbook.doors.binance import streams
 from raftbook.doors.binance.market_streams import Stream
-from raftbook.doors.v1.door import make_app
-from raftbook.server.server import HttpServer
+from raftbook.process.node_app import server_of
 from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.binance.conftest import open_market
 from tests.binance.test_klines import MINUTE_MS, MINUTE_NS
 from tests.binance.test_market import enter, get, trade
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import order, sell
-from tests.support.server import free_listener, serve, url_of
+from tests.support.server import free_listener, serve, url_of, with_binance
 from tests.support.stream_client import open_deaf_stream
 
 AT = {"symbol": "SPOT"}
@@ -33,13 +32,13 @@ PATIENCE_S = 20.0
 
 @pytest.fixture
 def gateway(direct_service):
-    return make_app(direct_service)
+    return with_binance(direct_service)
 
 
 @pytest.fixture
 async def url(gateway, direct, direct_service, monkeypatch):
     monkeypatch.setattr(streams, "TICK_S", 0.01)
-    async with serve(with_binance(gateway, direct_service)) as url:
+    async with serve(gateway) as url:
         yield url.replace("http", "ws")
 
 
@@ -119,7 +118,7 @@ async def test_a_node_that_does_not_know_its_instruments_yet_sends_clients_away(
 
 async def test_no_key_is_needed(keyed_service):
     async with (
-        serve(with_binance(make_app(keyed_service), keyed_service)) as url,
+        serve(with_binance(keyed_service)) as url,
         read(url.replace("http", "ws"), "/ws/spot@bookTicker") as reader,
     ):
         assert (await reader.hear())["s"] == "SPOT"
@@ -215,7 +214,7 @@ async def test_book_updates_continue_a_book_from_any_node_without_a_gap(direct, 
 
 async def test_a_gap_tells_a_client_that_the_node_has_forgotten_updates():
     service = DirectService(make_config(feed_events_kept=4))
-    app = with_binance(make_app(service), service)
+    app = with_binance(service)
     async with open_market(service) as client, serve(app) as url, read(url.replace("http", "ws"), "/ws") as reader:
         await reader.ask("SUBSCRIBE", "spot@depth")
         await enter(client, order("a0", price="9.00", quantity="1", **AT))
@@ -292,7 +291,7 @@ async def test_tickers_come_each_second(direct, url):
 
 
 async def test_a_client_that_leaves_leaves_nothing_behind(gateway, url):
-    figures = gateway.state.stream.delivery.figures
+    figures = gateway.desk.delivery.figures
     names = ["trade", "depth", "depth5", "bookTicker", "kline_1m", "ticker"]
     gc.collect()
     gc.disable()  # A node's garbage collector finds no cycles.
@@ -316,7 +315,7 @@ async def test_the_last_event_before_a_node_leaves_says_so():
     config = make_config()
     config = type(config)(cluster=config.cluster, nodes=config.nodes, binance=BinanceConfig(enabled=True))
     listener = free_listener()
-    server = HttpServer(DirectService(config))
+    server = server_of(DirectService(config))
     server.start([listener])
     url = url_of(listener).replace("http", "ws")
     async with read(url, "/ws") as bare, read(url, "/stream") as combined:
@@ -332,15 +331,15 @@ async def test_the_last_event_before_a_node_leaves_says_so():
 
 async def test_a_client_that_reads_too_slowly_is_disconnected():
     service = DirectService(make_config(subscriber_backlog_bytes=4096))
-    gateway = make_app(service)
+    gateway = with_binance(service)
     listener = free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
     async with (
         open_market(service) as market,
-        serve(with_binance(gateway, service), listener) as url,
+        serve(gateway, listener) as url,
         open_deaf_stream(url, "/ws/spot@bookTicker") as deaf,
     ):
-        figures, number = gateway.state.stream.delivery.figures, 0
+        figures, number = gateway.desk.delivery.figures, 0
         while not figures.dropped:
             number += 1
             await enter(market, order(f"a{number}", price="0.01", quantity="1", **AT))

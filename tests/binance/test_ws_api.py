@@ -10,20 +10,18 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from raftbook.doors.binance import with_binance
-from raftbook.doors.v1.door import make_app
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import RevokeKey
 from tests.binance.test_market import get
 from tests.binance.ws_client import open_ws
 from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
-from tests.support.server import serve
+from tests.support.server import serve, with_binance
 
 
 @pytest.fixture
 async def url(direct, direct_service):
-    async with serve(with_binance(make_app(direct_service), direct_service)) as url:
+    async with serve(with_binance(direct_service)) as url:
         yield url.replace("http", "ws")
 
 
@@ -86,7 +84,7 @@ async def test_rate_limits_can_be_left_out(direct, direct_service, url):
 
 async def test_messages_count_as_requests():
     service = DirectService(make_config(address_requests_per_s=3))
-    async with serve(with_binance(make_app(service), service)) as url:
+    async with serve(with_binance(service)) as url:
         async with connect(f"{url.replace('http', 'ws')}/ws-api/v3") as connection:
             answers = [await ask(connection, {"id": number, "method": "ping"}) for number in range(3)]
         assert [answer["status"] for answer in answers] == [200, 200, 429]
@@ -128,7 +126,7 @@ ORDER = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC",
 async def alice(keyed_service):
     """A client with alice's key."""
     async with (
-        serve(with_binance(make_app(keyed_service), keyed_service)) as url,
+        serve(with_binance(keyed_service)) as url,
         open_ws(url, keyed_service, ALICE) as client,
     ):
         yield client

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of
@@ -27,7 +27,7 @@ def served_node(*commands, entry_takes_s=0):
     async def run():
         listener = free_listener()
         service = DirectService(make_config(url_of(listener).removeprefix("http://")))
-        async with serve(make_app(service), listener) as url:
+        async with serve(NodeApp(service), listener) as url:
             async with RaftbookClient(url) as client:
                 await client.add_instrument(ACME)
                 for command in commands:

@@ -16,8 +16,8 @@ from typer.testing import CliRunner
 from cli.main import app
 from raftbook.config.cluster import SecurityConfig
 from raftbook.config.cluster_file import parse_config
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import BusyError
+from raftbook.process.node_app import NodeApp
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.security.signing import derive_public_key, format_key, parse_key
 from raftbook.vocabulary.types import Role
@@ -34,7 +34,7 @@ def served(service: DirectService, listener):
     started, ended = threading.Event(), threading.Event()
 
     async def run():
-        async with serve(make_app(service), listener):
+        async with serve(NodeApp(service), listener):
             started.set()
             await asyncio.to_thread(ended.wait)
 

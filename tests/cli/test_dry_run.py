@@ -10,8 +10,8 @@ import pytest
 
 from cli.files.dry_run import DryRun, in_words, view_for
 from raftbook.client import RaftbookClient
-from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_fields
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import START_TIME, DirectService
 from tests.support.money import MONEY
 from tests.tiers import seeds
@@ -22,7 +22,7 @@ NOW = START_TIME + 10**12
 
 @pytest.fixture
 async def client():
-    transport = httpx.ASGITransport(make_app(DirectService()))
+    transport = httpx.ASGITransport(NodeApp(DirectService()))
     async with RaftbookClient("http://localhost", transport=transport) as client:
         yield client
 

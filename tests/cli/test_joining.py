@@ -18,8 +18,8 @@ from cli.common.access import Access
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import BinanceConfig
 from raftbook.config.cluster_file import load_config
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import InvalidKeyError, OutcomeUnknownError, RaftbookError, UnreachableError
+from raftbook.process.node_app import NodeApp
 from raftbook.security.join_tokens import create_token
 from raftbook.security.signing import ApiKey
 from raftbook.security.tls import check_node_files
@@ -69,7 +69,7 @@ def address_of(port: socket.socket) -> str:
 
 
 def client_of(service: DirectService) -> RaftbookClient:
-    return RaftbookClient("http://127.0.0.1:8101", transport=httpx.ASGITransport(make_app(service)))
+    return RaftbookClient("http://127.0.0.1:8101", transport=httpx.ASGITransport(NodeApp(service)))
 
 
 async def refusal(service: DirectService, wish: Wish) -> str:

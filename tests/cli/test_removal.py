@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cli.display.errors import ExitCode
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.direct_service import DirectService, make_config
@@ -27,7 +27,7 @@ async def node(raftbook):
     service.unreachable_nodes.add("n2")
     for command in (RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in service.config.nodes)):
         service.execute(command)
-    async with serve(make_app(service), listener) as url:
+    async with serve(NodeApp(service), listener) as url:
 
         async def remove(*options):
             arguments = ("cluster", "remove-node", "n2", "--url", url, "--wait", "0.1", "-o", "table", *options)

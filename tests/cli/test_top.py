@@ -14,7 +14,7 @@ from cli.main import app
 from cli.top.app import MARKET_COLUMNS, BookScreen, HelpScreen, TopApp, fitting, rate_text
 from cli.top.source import Source, disagreeing
 from raftbook.client import RaftbookClient
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.cli.served_node import served_node
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
@@ -109,7 +109,7 @@ def text(app, widget):
 
 @pytest.mark.parametrize("size", [(80, 24), (150, 50)], ids=["small", "large"])
 async def test_the_screen_of_a_whole_node(tmp_path, size):
-    async with single_node(tmp_path) as service, serve(make_app(service)) as url, RaftbookClient(url) as client:
+    async with single_node(tmp_path) as service, serve(NodeApp(service)) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
         await client.add_instrument(OMEGA)
         await client.submit_many([*numbered(3), {"op": "new", **sell("b1", quantity="2")}])

@@ -13,9 +13,9 @@ from raftbook.client import RaftbookClient
 from raftbook.config.cluster import SecurityConfig
 from raftbook.errors import ConfigError, InvalidKeyError, ProblemError, UnreachableError
 from raftbook.json_format import command_from_fields
+from raftbook.process.node_app import server_of
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls
-from raftbook.server.server import HttpServer
 from raftbook.vocabulary.types import Role
 from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S
@@ -39,7 +39,7 @@ async def locked_node(*, tls=None, require_client_certificates=False):
     service = DirectService(config)
     keys = [creation_of(READER, "*"), creation_of(ALICE, "alice")]
     await service.submit([command_from_fields("add_instrument", ACME), *keys], wait_s=1)
-    server = HttpServer(service, tls=tls)
+    server = server_of(service, tls=tls)
     serving = asyncio.create_task(server.serve(sockets=[listener]))
     try:
         async with asyncio.timeout(PATIENCE_S):

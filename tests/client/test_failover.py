@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient, submitting
 from raftbook.config.cluster import ClusterConfig
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import NoQuorumError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S
@@ -79,8 +79,8 @@ async def lagging_and_ready():
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
     first, second = (DirectService(make_config(*addresses), node_id) for node_id in ("n1", "n2"))
     async with (
-        serve(make_app(first), listeners[0]) as url,
-        serve(make_app(second), listeners[1]) as second_url,
+        serve(NodeApp(first), listeners[0]) as url,
+        serve(NodeApp(second), listeners[1]) as second_url,
         RaftbookClient(second_url) as setup,
         RaftbookClient(url) as client,
     ):
@@ -277,7 +277,7 @@ async def test_a_node_of_another_cluster_gets_no_orders(client, nodes):
     await client.submit(new("a1"))
     listener = free_listener()
     other = DirectService(replace(make_config(), cluster=ClusterConfig(name="a second exchange")))
-    async with serve(make_app(other), listener) as url:
+    async with serve(NodeApp(other), listener) as url:
         with pytest.raises(ProblemError, match="belongs to cluster a%20second%20exchange") as caught:
             await client.at(url).submit(new("a2"))
         assert (caught.value.status, caught.value.code) == (421, "wrong_cluster")

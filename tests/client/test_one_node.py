@@ -8,8 +8,8 @@ import httpx
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.commands import CancelAll
 from tests.client.commands import new, numbered
 from tests.support.direct_service import DirectService, make_config
@@ -26,7 +26,7 @@ async def service(tmp_path):
 
 @pytest.fixture
 async def client(service):
-    async with RaftbookClient("http://localhost", transport=httpx.ASGITransport(make_app(service))) as client:
+    async with RaftbookClient("http://localhost", transport=httpx.ASGITransport(NodeApp(service))) as client:
         await client.add_instrument(ACME)
         yield client
 
@@ -39,7 +39,7 @@ async def fragile_service():
 
 @pytest.fixture
 async def fragile_client(fragile_service):
-    async with RaftbookClient("http://localhost", transport=httpx.ASGITransport(make_app(fragile_service))) as client:
+    async with RaftbookClient("http://localhost", transport=httpx.ASGITransport(NodeApp(fragile_service))) as client:
         await client.add_instrument(ACME)
         yield client
 
@@ -159,7 +159,7 @@ async def test_a_busy_node_is_asked_again(fragile_client, fragile_service):
 
 async def test_a_node_that_stays_busy_is_a_problem(fragile_service):
     fragile_service.busy_answers = 10**9
-    transport = httpx.ASGITransport(make_app(fragile_service))
+    transport = httpx.ASGITransport(NodeApp(fragile_service))
 
     async with RaftbookClient("http://localhost", timeout_s=0.05, transport=transport) as client:
         with pytest.raises(ProblemError) as caught:
@@ -311,7 +311,7 @@ async def test_a_batch_must_fit_the_window(client, window, batch):
 
 
 async def test_all_of_it_over_a_real_server(service):
-    async with serve(make_app(service)) as url, RaftbookClient(url) as client:
+    async with serve(NodeApp(service)) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
         answers = await collected(client, numbered(2000), window=500, batch=100)
         assert len(answers) == 2000
@@ -361,7 +361,7 @@ async def _interrupted_server(app):
 
 
 async def test_a_lost_answer_is_an_outcome_unknown_and_resubmitting_is_safe(service):
-    app = make_app(service)
+    app = NodeApp(service)
     async with RaftbookClient("http://localhost", transport=httpx.ASGITransport(app)) as client:
         await client.add_instrument(ACME)
     url, server = await _interrupted_server(app)
@@ -381,7 +381,7 @@ async def test_a_connection_lost_in_the_middle_of_a_pipeline_names_the_inputs_wi
     server_socket = free_listener()
     answered = []
     async with RaftbookClient(url_of(server_socket), timeout_s=5) as client:
-        async with serve(make_app(service), server_socket):
+        async with serve(NodeApp(service), server_socket):
             await client.add_instrument(ACME)
             stream = client.pipeline(numbered(100), window=20, batch=10)
             async for position, _ in stream:
@@ -396,7 +396,7 @@ async def test_a_connection_lost_in_the_middle_of_a_pipeline_names_the_inputs_wi
     assert unanswered == tuple(range(len(answered), len(answered) + len(unanswered)))
     assert caught.value.client_order_ids == tuple(f"a{position}" for position in unanswered)
 
-    async with serve(make_app(service)) as url, RaftbookClient(url) as client:
+    async with serve(NodeApp(service)) as url, RaftbookClient(url) as client:
         again = await client.submit_many([new(f"a{position}") for position in range(len(answered), 100)])
         assert all(report["status"] == "accepted" for report in again)
         assert (await client.book("ACME"))["bids"] == [["100.25", "500"]]

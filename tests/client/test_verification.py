@@ -12,10 +12,10 @@ from raftbook.client import RaftbookClient
 from raftbook.client.histories import NodeHistory, shared_parts, unfinished
 from raftbook.client.verification import NodeDigests, judge
 from raftbook.config.cluster import ClusterConfig
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import NotReadyError
 from raftbook.history.questions import FindItems
 from raftbook.history.store import decompress
+from raftbook.process.node_app import NodeApp
 from tests.client.commands import new, numbered
 from tests.support.direct_history import DirectHistory, answered
 from tests.support.direct_service import START_TIME, STEP, DirectService, make_config
@@ -30,9 +30,9 @@ async def three_nodes():
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
     services = [DirectService(make_config(*addresses), node_id) for node_id in ("n1", "n2", "n3")]
     async with (
-        serve(make_app(services[0]), listeners[0]) as url,
-        serve(make_app(services[1]), listeners[1]),
-        serve(make_app(services[2]), listeners[2]),
+        serve(NodeApp(services[0]), listeners[0]) as url,
+        serve(NodeApp(services[1]), listeners[1]),
+        serve(NodeApp(services[2]), listeners[2]),
     ):
         for node in services:
             await _apply(node, ACME, *numbered(5))
@@ -40,7 +40,7 @@ async def three_nodes():
 
 
 async def _apply(service, instrument, *commands):
-    transport = httpx.ASGITransport(make_app(service))
+    transport = httpx.ASGITransport(NodeApp(service))
     async with RaftbookClient("http://localhost", transport=transport) as client:
         if instrument:
             await client.add_instrument(instrument)
@@ -80,7 +80,7 @@ async def test_a_node_that_does_not_answer_is_missing_and_not_odd():
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
     listeners[1].close()
     service = DirectService(make_config(*addresses))
-    async with serve(make_app(service), listeners[0]) as url, RaftbookClient(url) as client:
+    async with serve(NodeApp(service), listeners[0]) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
         result = await client.verify()
 
@@ -96,8 +96,8 @@ async def test_a_node_of_another_cluster_is_to_be_found_elsewhere():
     config = make_config(*(url_of(listener).removeprefix("http://") for listener in listeners))
     other = DirectService(replace(config, cluster=ClusterConfig(name="another")), "n2")
     async with (
-        serve(make_app(DirectService(config)), listeners[0]) as url,
-        serve(make_app(other), listeners[1]),
+        serve(NodeApp(DirectService(config)), listeners[0]) as url,
+        serve(NodeApp(other), listeners[1]),
         RaftbookClient(url) as client,
     ):
         result = await client.verify()

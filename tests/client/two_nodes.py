@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import DirectService, make_config
 from tests.support.server import free_listener, serve, url_of
 from tests.support.tcp_proxy import TcpProxy
@@ -55,5 +55,5 @@ async def two_nodes(**limits: int) -> AsyncIterator[TwoNodes]:
         first, second = f"http://127.0.0.1:{link.listen_port}", url_of(listeners[1])
         service = DirectService(make_config(first.removeprefix("http://"), second.removeprefix("http://"), **limits))
         views = NodeView(service), NodeView(service)
-        async with serve(make_app(views[0]), listeners[0]), serve(make_app(views[1]), listeners[1]):
+        async with serve(NodeApp(views[0]), listeners[0]), serve(NodeApp(views[1]), listeners[1]):
             yield TwoNodes(service, first, second, link, views)

@@ -16,7 +16,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from raftbook.config.cluster_file import load_config
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.sample_orders import ACME
 from tests.support.single_node import single_node
 
@@ -48,7 +48,7 @@ QUERIES = [*dashboard_queries(), *(rule["expr"] for rule in rules())]
 async def told_by_a_node(tmp_path) -> set[str]:
     """The names of all samples of a node that has had a request."""
     async with single_node(tmp_path) as service:
-        transport = httpx.ASGITransport(make_app(service))
+        transport = httpx.ASGITransport(NodeApp(service))
         async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
             await http.post("/v1/instruments", json=ACME)
             await http.post("/v1/assets", json={"asset": "USD", "decimals": 2})

@@ -12,7 +12,7 @@ import pytest
 from websockets.asyncio.client import connect
 
 import raftbook
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.server import serve
 from tests.support.single_node import single_node
 
@@ -57,7 +57,7 @@ async def test_the_path_of_an_order_is_the_documented_one(tmp_path):
     async with (
         asyncio.timeout(60),
         single_node(tmp_path) as node,
-        serve(make_app(node)) as url,
+        serve(NodeApp(node)) as url,
         connect(f"{url.replace('http', 'ws')}/v1/stream") as stream,
     ):
         await stream.send(json.dumps(instrument))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import httpx
 import pytest
 
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, Venue, config_with_keys, venue_of
 from tests.support.openapi_check import OpenApiCheck
@@ -37,7 +37,7 @@ async def _openapi_check(client: httpx.AsyncClient) -> OpenApiCheck:
 @asynccontextmanager
 async def open_market(service: NodeService | DirectService) -> AsyncIterator[httpx.AsyncClient]:
     """A client of the gateway to `service`; the market ACME is open. Every answer must be as OpenAPI says."""
-    transport = httpx.ASGITransport(make_app(service))
+    transport = httpx.ASGITransport(NodeApp(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         client.event_hooks = {"response": [(await _openapi_check(client)).check]}
         response = await client.post("/v1/instruments", json=ACME)

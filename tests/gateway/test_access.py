@@ -9,9 +9,10 @@ import pytest
 from starlette.responses import Response
 from starlette.routing import Route
 
-from raftbook.desk.access import AccessControl
-from raftbook.doors.v1.door import make_app
-from raftbook.doors.v1.http.endpoint import EndpointRoute
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.doors.v1.door import door_with
+from raftbook.errors import ProblemError
+from raftbook.process.node_app import NodeApp
 from raftbook.security.signing import (
     KEY_HEADER,
     NODE_HEADER,
@@ -21,6 +22,7 @@ from raftbook.security.signing import (
     format_key,
     signed_headers,
 )
+from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import headers_for
 from tests.support.direct_service import DirectService
@@ -110,12 +112,7 @@ IN_PATHS = {
 
 
 def routes_of(app) -> list[str]:
-    return sorted(
-        f"{method} {route.path}"
-        for route in app.routes
-        if isinstance(route, Route)
-        for method in route.methods - {"HEAD"}
-    )
+    return sorted(f"{method} {route.path}" for route in app.doors[-1].routes for method in route.methods - {"HEAD"})
 
 
 async def test_every_route_has_its_line_in_the_table(venue):
@@ -154,22 +151,25 @@ async def test_a_route_of_which_nobody_has_said_who_may_use_it_stops_the_node():
     async def endpoint(_):
         return Response()
 
-    control = AccessControl(DirectService(config_with_keys()))
+    desk = NodeDesk(DirectService(config_with_keys()))
     with pytest.raises(AssertionError, match="/v1/secrets: say who may use it"):
-        control.guard([Route("/v1/secrets", endpoint)])
+        door_with([Route("/v1/secrets", endpoint)], desk, lambda app: app)
 
 
-async def test_every_declared_route_is_guarded(venue):
-    """Whatever path leads to a handler leads past the guard: without a caller in the scope handlers do not run."""
-    for route in venue.app.routes:
-        if isinstance(route, EndpointRoute):
-            assert route.app.__qualname__.startswith("AccessControl."), route.path
+async def test_a_caller_that_has_not_signed_in_may_do_nothing_even_if_a_door_forgets_to_ask(venue):
+    desk = venue.app.desk
+    caller = desk.admit("127.0.0.1")
+    assert (caller.sees_all, caller.is_for("alice")) == (False, False)
+    with pytest.raises(ProblemError, match="requires an API key"):
+        caller.accounts_for(None)
+    with pytest.raises(ProblemError, match="requires an API key"):
+        await desk.submit(caller, [CancelAll("alice")], 1.0)
 
 
 async def test_where_no_keys_are_required_nobody_is_asked_for_one():
     service = DirectService()
     async with httpx.AsyncClient(
-        transport=httpx.ASGITransport(make_app(service)), base_url="http://localhost"
+        transport=httpx.ASGITransport(NodeApp(service)), base_url="http://localhost"
     ) as client:
         assert await client.post("/v1/instruments", json={"symbol": "A", "price_decimals": 2, "quantity_decimals": 0})
         assert (await client.post("/v1/orders", json=order(symbol="A"))).status_code == 200

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 
 import httpx
 import pytest
 from websockets.exceptions import InvalidStatus
 
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from raftbook.security.signing import (
     KEY_HEADER,
     NONCE_HEADER,
@@ -153,7 +152,7 @@ async def test_an_order_whose_key_is_revoked_in_the_turn_in_which_it_comes_is_no
     service = venue.service
 
     def revoke_first(_service: DirectService) -> bool:
-        asyncio.get_running_loop().call_soon(service.execute, RevokeKey(ALICE.key_id))
+        service.execute(RevokeKey(ALICE.key_id))
         return True
 
     async with stream_of(venue, ALICE) as stream:
@@ -189,14 +188,14 @@ async def test_a_key_that_a_snapshot_no_longer_has_ends_its_stream(venue):
 
 
 async def test_a_stream_without_a_key_in_time_is_closed(venue, monkeypatch):
-    monkeypatch.setattr("raftbook.doors.v1.stream.node_session.AUTHENTICATION_S", 0.05)
+    monkeypatch.setattr("raftbook.doors.v1.stream.session.AUTHENTICATION_S", 0.05)
     async with stream_of(venue, None) as stream:
         _, code, _ = await stream.closing()
         assert code == 4001
 
 
 async def test_without_keys_to_authenticate_is_a_misunderstanding():
-    async with serve(make_app(DirectService())) as url, open_stream(url) as stream:
+    async with serve(NodeApp(DirectService())) as url, open_stream(url) as stream:
         assert (await stream.ask("authenticate", token="x"))["code"] == "no_keys"
 
 

@@ -17,9 +17,9 @@ from cli.display.spreadsheet import print_orders
 from cli.display.tables import FittingTable
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
-from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_json
 from raftbook.order_files import OrderFileReader
+from raftbook.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from tests.order_files.made_workbooks import workbook
 from tests.support.direct_service import DirectService
@@ -52,7 +52,7 @@ def read_file(content):
 async def test_an_id_is_the_same_on_its_whole_way(http, service, name):
     account = next(accounts)
     entered = order(name, account=account)
-    transport = httpx.ASGITransport(make_app(service))
+    transport = httpx.ASGITransport(NodeApp(service))
     async with RaftbookClient("http://localhost", transport=transport) as client:
         report = await client.submit({"op": "new", **entered})
         assert report["order"]["client_order_id"] == report["events"][0]["client_order_id"] == name
@@ -90,7 +90,7 @@ async def test_an_id_is_the_same_on_its_whole_way(http, service, name):
 async def test_at_level_1_a_wider_id_is_refused_with_what_to_do_and_stops_no_other_order():
     service = DirectService()
     service.execute(command_from_json(json.dumps({"op": "add_instrument", **ACME})))
-    transport = httpx.ASGITransport(make_app(service))
+    transport = httpx.ASGITransport(NodeApp(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
         orders = [{"op": "new", **order(name)} for name in ("a1", "a/b", "x" * 37)]
         first, *refused = (await http.post("/v1/commands", json=orders)).json()

@@ -12,9 +12,7 @@ from dataclasses import dataclass
 import httpx
 import pytest
 
-from raftbook.doors.binance import with_binance
 from raftbook.doors.binance.requests import REQUESTS
-from raftbook.doors.v1.door import make_app
 from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, market_channel
 from raftbook.json_format import command_from_json, dumps
@@ -25,6 +23,7 @@ from tests.support.direct_history import answered
 from tests.support.direct_service import DirectService
 from tests.support.money import SPOT
 from tests.support.sample_orders import order, sell
+from tests.support.server import with_binance
 
 SIZE = 10
 
@@ -155,13 +154,14 @@ def counted(works: dict[str, Work], name: str):
 async def work_of_reads(size: int) -> dict[str, Work]:
     """Every GET of both APIs, and the snapshot of every channel."""
     service = market(size)
-    app = make_app(service)
-    paths = [route.path for route in app.routes if isinstance(route, EndpointRoute) and route.declared.method == "GET"]
+    app = with_binance(service)
+    routes = app.doors[-1].routes
+    paths = [route.path for route in routes if isinstance(route, EndpointRoute) and route.declared.method == "GET"]
     paths += [request.path for request in REQUESTS if request.method == "GET"]
     assert set(QUERIES) <= set(paths)
     signed = {request.path for request in REQUESTS if request.role is not None}
     works: dict[str, Work] = {}
-    transport = httpx.ASGITransport(with_binance(app, service))
+    transport = httpx.ASGITransport(app)
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
         signature = Trader(http, service, "alice").signed()
         for path in (*paths, *UNKNOWN):

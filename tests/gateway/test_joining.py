@@ -8,7 +8,7 @@ import pytest
 from cryptography import x509
 
 from raftbook.config.cluster_file import parse_config
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from raftbook.security import certificates
 from raftbook.vocabulary.commands import AddNode, RaiseLevel, RemoveNode
 from tests.support.certificates import make_certificates
@@ -30,7 +30,7 @@ def service(tmp_path) -> DirectService:
 
 
 def client_of(service: DirectService) -> httpx.AsyncClient:
-    return httpx.AsyncClient(transport=httpx.ASGITransport(make_app(service)), base_url="http://127.0.0.1:8101")
+    return httpx.AsyncClient(transport=httpx.ASGITransport(NodeApp(service)), base_url="http://127.0.0.1:8101")
 
 
 def add(service: DirectService, node_id: str, host: str = "127.0.0.1") -> None:

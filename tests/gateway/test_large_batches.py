@@ -5,10 +5,10 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from raftbook.desk.submissions import PART
-from raftbook.doors.v1.door import make_app
+from raftbook.desk.entry import PART
 from raftbook.errors import BusyError
 from raftbook.json_format import command_from_fields
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order
 
@@ -39,7 +39,7 @@ async def market():
 
 @pytest.fixture
 async def http(market):
-    transport = httpx.ASGITransport(make_app(market))
+    transport = httpx.ASGITransport(NodeApp(market))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         yield client
 

@@ -7,9 +7,8 @@ from difflib import get_close_matches
 import httpx
 import pytest
 
-from raftbook.doors.v1.door import make_app
-from raftbook.doors.v1.reading import query
-from raftbook.doors.v1.reading.query import nearest
+from raftbook.near_names import MOST_COMPARED, nearest
+from raftbook.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import order, sell
@@ -226,7 +225,7 @@ async def test_an_iceberg_shows_the_market_its_tip(http):
 
 async def test_the_cluster_names_its_nodes_the_leader_and_whether_a_majority_answers():
     service = DirectService(make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"))
-    async with httpx.AsyncClient(transport=httpx.ASGITransport(make_app(service)), base_url="http://localhost") as http:
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(NodeApp(service)), base_url="http://localhost") as http:
         document = (await http.get("/v1/cluster")).json()
         assert (document["name"], document["leader"], document["quorum"]) == ("test", "n1", True)
         assert [node["id"] for node in document["nodes"]] == ["n1", "n2", "n3"]
@@ -311,7 +310,7 @@ def test_of_very_many_names_those_that_begin_alike_are_compared(monkeypatch):
         compared.append(len(candidates))
         return get_close_matches(wanted, candidates, **options)
 
-    monkeypatch.setattr(query.difflib, "get_close_matches", counted)
+    monkeypatch.setattr("difflib.get_close_matches", counted)
     names = [f"{letter}{number:04}" for letter in "ABC" for number in range(3_000)]
     assert nearest("b0017x", names)[0] == "B0017"
-    assert compared == [query.MOST_COMPARED]
+    assert compared == [MOST_COMPARED]

@@ -5,10 +5,10 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from raftbook.desk import mass_cancels, submissions
+from raftbook.desk import entry, mass_cancels
 from raftbook.desk.mass_cancels import AT_ONCE, PART
-from raftbook.doors.v1.door import make_app
 from raftbook.json_format import command_from_fields
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.stream_client import open_stream
@@ -40,7 +40,7 @@ async def market():
 
 @pytest.fixture
 async def http(market):
-    transport = httpx.ASGITransport(make_app(market))
+    transport = httpx.ASGITransport(NodeApp(market))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         await client.post("/v1/instruments", json=ACME)
         orders = [{"op": "new", **order(f"a{number}")} for number in range(ORDERS)]
@@ -126,7 +126,7 @@ async def test_one_that_comes_too_late_for_the_rest_says_what_went(http, market)
 
 async def test_without_a_majority_it_is_pending_like_any_command(http, market, monkeypatch):
     monkeypatch.setattr(mass_cancels, "PATIENCE_S", 0.01)
-    monkeypatch.setattr(submissions, "DEFINITE_S", 0.01)
+    monkeypatch.setattr(entry, "DEFINITE_S", 0.01)
     market.stall()
 
     response = await http.delete("/v1/orders", params={"account": "alice", "wait": "pending"})

@@ -11,11 +11,11 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from raftbook.config.cluster import SecurityConfig
-from raftbook.doors.v1.door import make_app
-from raftbook.doors.v1.http.metrics import RequestCounts
 from raftbook.json_format import command_from_fields
 from raftbook.logs import configure_logs
 from raftbook.node.measurements import Histogram
+from raftbook.process.node_app import NodeApp
+from raftbook.server.figures import RequestCounts
 from raftbook.server.request_log import RequestLog
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import KeyAuth, creation_of, key_of
@@ -82,7 +82,7 @@ async def test_requests_are_counted_by_route_and_status_and_not_by_what_clients_
 async def test_the_first_fault_of_a_node_is_an_increase():
     """Of a counter that is there before it: Prometheus sees no increase in one that begins at 1."""
     service = DirectService(make_config())
-    transport = httpx.ASGITransport(make_app(service))
+    transport = httpx.ASGITransport(NodeApp(service))
     name = 'raftbook_http_requests_total{"method": "GET", "route": "/v1/book/{symbol}", "status": "500"}'
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
         assert (await samples(http))[name] == 0
@@ -96,7 +96,7 @@ async def test_only_a_key_for_all_accounts_sees_what_they_have_together(service)
     commands = [command_from_fields(command["op"], command) for command in MONEY]
     await service.submit([*commands, creation_of(READER), creation_of(of_all, "*")], wait_s=10)
     service.config = msgspec.structs.replace(service.config, security=SecurityConfig(require_keys=True))
-    transport = httpx.ASGITransport(make_app(service))
+    transport = httpx.ASGITransport(NodeApp(service))
     deposited = []
     for key in (READER, of_all):
         auth = KeyAuth(key, service.origin)
@@ -184,7 +184,7 @@ async def test_at_level_info_only_what_failed_for_the_node_s_own_reasons(fragile
 async def test_a_request_that_takes_long_is_logged(logged):
     lines = logged("info")
     times = iter((100.0, 111.0))
-    app = RequestLog(make_app(DirectService(make_config())), RequestCounts(), clock=lambda: next(times))
+    app = RequestLog(NodeApp(DirectService(make_config())), RequestCounts(), clock=lambda: next(times))
 
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as http:
         await http.get("/healthz")

@@ -9,7 +9,7 @@ import json
 import cbor2
 import pytest
 
-from raftbook.doors.v1.reading.query import MOST_COMPARED
+from raftbook.near_names import MOST_COMPARED
 from tests.support.sample_orders import order, sell
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from raftbook.config.cluster import SecurityConfig
 from raftbook.doors.v1.page import content_security_policy, load_assets
+from raftbook.server.conversation import IS_HANDSHAKE
 from raftbook.server.origins import AllowedOrigins, OnlyOwnPages
 from tests.support.raw_http import answer_to, serving
 
@@ -257,12 +258,6 @@ async def test_a_websocket_from_elsewhere_is_refused(headers: list[tuple[bytes, 
     async def send(message: dict[str, object]) -> None:
         sent.append(message)
 
-    scope = {
-        "type": "websocket",
-        "scheme": "ws",
-        "method": "GET",  # As the node's own server has it.
-        "headers": headers,
-        "extensions": {"websocket.http.response": {}},
-    }
+    scope = {"type": "http", "scheme": "http", "method": "GET", "headers": headers, IS_HANDSHAKE: True}
     await OnlyOwnPages(app, LOOPBACK)(scope, None, send)
     assert sent[0]["status"] == 403

@@ -8,7 +8,7 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
 from raftbook.config.cluster import SecurityConfig
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import (
     ALICE,
@@ -69,7 +69,7 @@ async def test_an_address_that_asks_too_often_is_refused_before_anything_is_look
 
 
 async def test_addresses_are_limited_where_no_keys_are_required_as_well():
-    app = make_app(DirectService(make_config(address_requests_per_s=2)))
+    app = NodeApp(DirectService(make_config(address_requests_per_s=2)))
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         statuses = [(await client.get("/healthz")).status_code for _ in range(20)]
     assert statuses[:2] == [200] * 2
@@ -80,7 +80,7 @@ async def test_addresses_are_limited_where_no_keys_are_required_as_well():
     ("method", "path", "status"), [("GET", "/made/up", 404), ("PUT", "/v1/orders", 405), ("OPTIONS", "/v1/orders", 204)]
 )
 async def test_what_does_not_exist_counts_as_well(method, path, status):
-    app = make_app(DirectService(make_config(address_requests_per_s=2)))
+    app = NodeApp(DirectService(make_config(address_requests_per_s=2)))
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         answers = [await client.request(method, path) for _ in range(20)]
     assert [answer.status_code for answer in answers[:2]] == [status] * 2
@@ -90,7 +90,7 @@ async def test_what_does_not_exist_counts_as_well(method, path, status):
 
 @pytest.mark.parametrize("path", ["/v1/stream", "/made/up"])
 async def test_handshakes_of_websockets_count_as_well(path):
-    app = make_app(DirectService(make_config(address_requests_per_s=2)))
+    app = NodeApp(DirectService(make_config(address_requests_per_s=2)))
     statuses = []
     async with serve(app) as url:
         for _ in range(20):
@@ -99,7 +99,7 @@ async def test_handshakes_of_websockets_count_as_well(path):
                     statuses.append(101)
             except InvalidStatus as refused:
                 statuses.append(refused.response.status_code)
-    assert statuses[0] == (101 if path == "/v1/stream" else 403)
+    assert statuses[0] == (101 if path == "/v1/stream" else 404)
     assert statuses[-1] == 429
 
 

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import httpx
 import pytest
 
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.sample_orders import ACME, order
 from tests.support.server import serve
 
@@ -20,7 +20,7 @@ MAX_BODY_BYTES = 65_536
 
 @pytest.fixture
 async def url(service):
-    async with serve(make_app(service)) as url:
+    async with serve(NodeApp(service)) as url:
         async with httpx.AsyncClient(base_url=url) as http:
             assert (await http.post("/v1/instruments", json=ACME)).status_code == 200
         yield url

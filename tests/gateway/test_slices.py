@@ -9,7 +9,7 @@ import httpx
 import msgspec
 import pytest
 
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from raftbook.server.formats.media_types import CBOR, JSON
 from raftbook.server.formats.slices import SLICE_BYTES, SMALL_READING, Items, Slices
 from tests.support.direct_service import DirectService
@@ -90,7 +90,7 @@ class TestReading:
 @pytest.mark.parametrize("path", ["/v1/orders", "/v1/book/ACME?level=3"])
 async def test_a_large_answer_is_true_for_its_log_index_whatever_is_entered_while_it_is_made(path):
     service = DirectService()
-    transport = httpx.ASGITransport(make_app(service))
+    transport = httpx.ASGITransport(NodeApp(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
         await http.post("/v1/instruments", json=ACME)
         await http.post("/v1/commands", json=[{"op": "new", **order(f"a{number}")} for number in range(5_000)])

@@ -6,8 +6,8 @@ import httpx
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import ProblemError
+from raftbook.process.node_app import NodeApp
 from tests.support.sample_orders import ACME, order
 from tests.support.single_node import single_node
 
@@ -17,7 +17,7 @@ MORE_THAN_ANY_DISK_HAS_BYTES = 1 << 40
 @pytest.fixture
 async def transport(tmp_path):
     async with single_node(tmp_path, storage_reserve_bytes=MORE_THAN_ANY_DISK_HAS_BYTES) as service:
-        yield httpx.ASGITransport(make_app(service))
+        yield httpx.ASGITransport(NodeApp(service))
 
 
 @pytest.fixture

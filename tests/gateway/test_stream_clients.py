@@ -32,12 +32,12 @@ async def test_a_subscriber_that_does_not_read_is_closed_and_the_others_do_not_n
         for channel in ("l3", "trades", "book"):
             await deaf.say("subscribe", channel=channel, symbol="ACME")
         numbers = itertools.count()
-        while not market.stream.delivery.figures.dropped:
+        while not market.figures.dropped:
             await market.enter(*(order(f"b{next(numbers)}", price="1.00") for _ in range(200)))
             while follower.sequence < market.service.feed.sequence("ACME"):
                 follower.take(await good.hear())
-        assert market.stream.delivery.figures.dropped == 1
-        assert market.stream.delivery.figures.subscriptions == 1
+        assert market.figures.dropped == 1
+        assert market.figures.subscriptions == 1
         await market.enter(order("last"))
         follower.take(await good.hear())
         assert follower.snapshots == 1
@@ -79,7 +79,7 @@ async def test_the_server_pings_and_closes_who_does_not_answer(monkeypatch):
         await look_until(lambda: protocol._heard_at > heard_at)  # The client says nothing but its answers to pings.
         assert (await client.ask("ping"))["type"] == "pong"
         client.connection.transport.pause_reading()
-        await look_until(lambda: not market.stream.connections)
+        await look_until(lambda: not protocol.is_open)
         client.connection.transport.abort()
 
 
@@ -92,8 +92,7 @@ async def test_a_connection_that_has_ended_leaves_nothing_behind(market):
 
     async def connections_left() -> int:
         async with asyncio.timeout(10):
-            while market.stream.connections:  # noqa: ASYNC110 (nobody tells)
-                await asyncio.sleep(0.002)
+            await market.streams_closed()
             for _ in range(5):
                 await asyncio.sleep(0.002)
         return sum(type(found) in (NodeWebSocketProtocol, ServerProtocol) for found in gc.get_objects())
@@ -114,7 +113,7 @@ async def test_a_connection_that_has_ended_leaves_nothing_behind(market):
         assert await connections_left() == before
     finally:
         gc.enable()
-    assert market.stream.delivery.figures.subscriptions == 0
+    assert market.figures.subscriptions == 0
 
 
 async def test_a_client_that_is_cut_off_leaves_nothing_behind(market):
@@ -124,7 +123,6 @@ async def test_a_client_that_is_cut_off_leaves_nothing_behind(market):
         with pytest.raises(ConnectionClosed):
             await client.hear()
     async with asyncio.timeout(10):
-        while market.stream.connections:  # noqa: ASYNC110 (nobody tells)
-            await asyncio.sleep(0.002)
-    assert market.stream.delivery.figures.subscriptions == 0
+        await market.streams_closed()
+    assert market.figures.subscriptions == 0
     assert json.loads((await market.http.get("/v1/book/ACME")).text)["bids"] == []

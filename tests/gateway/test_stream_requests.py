@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 
-import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftbook.doors.v1.stream.requests import read_command, read_plain_command, read_request
+from raftbook.desk.request import Request, random_client_order_id
+from raftbook.doors.v1.stream.requests import command_fields, label_of, read_frame, read_plain_command
 from raftbook.errors import InvalidCommandError, ProblemError
-from raftbook.json_format import command_to_json, dumps
+from raftbook.json_format import command_from_fields, command_to_json, dumps
 from raftbook.server.formats.frames import Encoding
 from tests.support.strategies import commands, new_orders
 
@@ -21,8 +21,10 @@ NEW = {"op": "new", "symbol": "ACME", "side": "buy", "quantity": "5", "price": "
 def carefully(data: bytes):
     """What the long way makes of it; the error in words where it is none."""
     try:
-        request = read_request(data, Encoding.JSON)
-        return read_command(request)
+        frame = read_frame(data, Encoding.JSON)
+        fields, wait_s = command_fields(frame)
+        command = command_from_fields(frame.op, fields, generate_client_order_id=random_client_order_id)
+        return Request(command, wait_s, label_of(frame))
     except (InvalidCommandError, ProblemError) as error:
         return str(error)
 
@@ -51,10 +53,8 @@ def test_what_is_read_quickly_is_what_is_read_with_care(command, fields):
 
 
 def told(request):
-    """Equal only where types are, too; Raw is not, though its bytes be the same."""
-    request_id = request.request_id
-    shown = bytes(memoryview(request_id)) if isinstance(request_id, msgspec.Raw) else request_id
-    return repr((request.command, request.wait_s, shown, request.encoding))
+    """Equal only where types are, too."""
+    return repr((request.command, request.wait_s, request.label))
 
 
 @given(
@@ -76,7 +76,7 @@ def test_plain_orders_are_read_quickly(op):
     data = json.dumps({**fields, "request_id": 7, "wait_s": 2}).encode()
     quick, careful = quickly(data), carefully(data)
     assert told(quick) == told(careful)
-    assert bytes(memoryview(quick.request_id)) == b"7"
+    assert quick.label == b"7"
 
 
 @pytest.mark.parametrize(

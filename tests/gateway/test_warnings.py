@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.desk.report_warnings import MOST_SUGGESTIONS
-from raftbook.doors.v1.reading.query import MOST_COMPARED
+from raftbook.near_names import MOST_COMPARED
 from tests.support.sample_orders import order, sell
 
 OF_BBO = "the exchange has not seen the account bbo; did you mean bob?"

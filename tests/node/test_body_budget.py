@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftbook.server import websocket_protocol
+from raftbook.server.conversation import TRY_AGAIN_LATER
 from raftbook.server.quota import Share, quota_of_bodies
+from raftbook.server.server import BoundedServer
 from tests.support.raw_http import (
     CONTINUATION,
     PATIENCE_S,
@@ -30,7 +31,7 @@ from tests.support.raw_http import (
 from tests.support.sample_orders import ACME
 
 if TYPE_CHECKING:
-    from raftbook.server.server import HttpServer
+    from raftbook.server.server import BoundedServer
     from tests.support.raw_http import Address, Stream
 
 HALF = 10_000
@@ -47,7 +48,7 @@ EMPTY_BATCH = POST + b"content-length: 2\r\n\r\n[]"
 class Clients(contextlib.AsyncExitStack):
     """Connections that stay open until the end of the test."""
 
-    def __init__(self, server: HttpServer, address: Address) -> None:
+    def __init__(self, server: BoundedServer, address: Address) -> None:
         super().__init__()
         self.server = server
         self._address = address
@@ -152,7 +153,7 @@ async def test_messages_that_are_never_whole_are_bounded_as_well(monkeypatch: py
         streams[3][1].write(unfinished_frame)
         closing = await everything_from(streams[3][0])
         assert closing[0] == 0x88
-        assert int.from_bytes(closing[2:4], "big") == websocket_protocol.TRY_AGAIN_LATER
+        assert int.from_bytes(closing[2:4], "big") == TRY_AGAIN_LATER
         assert server.figures().refused_bodies == 1
 
         streams[0][1].close()

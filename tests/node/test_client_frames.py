@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -16,9 +15,10 @@ from websockets.server import ServerProtocol
 from raftbook.config.cluster import LimitsConfig
 from raftbook.server.client_frames import frame_bytes, read_plain_frames
 from raftbook.server.connection import ServerState
+from raftbook.server.conversation import GOING_AWAY
 from raftbook.server.quota import Share, quota_of_bodies
 from raftbook.server.request_head import RequestHead
-from raftbook.server.websocket_protocol import GOING_AWAY, MAX_FRAME_BYTES, SLICE_BYTES, NodeWebSocketProtocol
+from raftbook.server.websocket_protocol import MAX_FRAME_BYTES, SLICE_BYTES, NodeWebSocketProtocol
 from tests.support.effort import tries
 
 FIELDS = [
@@ -99,75 +99,55 @@ class RecordedTransport:
     resume_reading = pause_reading
 
 
-async def application(_scope, receive, send) -> None:
-    await receive()
-    await send({"type": "websocket.accept", "headers": []})
-    with suppress(asyncio.CancelledError):
-        await asyncio.Event().wait()
+class Listener:
+    """A door that hears everything. It holds the connection for a turn after as many messages as `takes` says."""
+
+    is_busy = False
+
+    def __init__(self, socket, takes) -> None:
+        self.socket, self.takes, self.heard, self.calls = socket, iter(takes), [], 0
+
+    def take(self, messages, is_text) -> int:
+        assert self.socket.is_listening
+        self.calls += 1
+        count = next(self.takes, None)
+        self.heard += [message.decode() if is_text else message for message in messages[:count]]
+        if count is not None:
+            self.socket.hold(asyncio.sleep(0))
+        return len(messages[:count])
+
+    async def closed(self) -> None:
+        pass
 
 
 class Told(NamedTuple):
-    """`heard` in all; of that `queued`, which is taken later."""
-
     heard: list
-    queued: list
     written: bytes
     closed: bool
 
 
-async def opened():
-    """A connection after its handshake, its transport, and the state of the server that it is of."""
-    state = ServerState(application, LimitsConfig())
+def opened(takes=()):
+    """A connection after its handshake, its transport, and its door."""
     budget = quota_of_bodies(1 << 30, 1 << 30)
-    protocol, transport = NodeWebSocketProtocol(state, Share(budget, "client"), lambda: None), RecordedTransport()
+    protocol = NodeWebSocketProtocol(ServerState(None, LimitsConfig()), Share(budget, "client"), lambda: None)
+    transport, listener = RecordedTransport(), Listener(protocol, takes)
     protocol.connection_made(transport)
-    protocol.open(RequestHead("GET", b"/v1/stream", "1.1", FIELDS), {"path": "/v1/stream"})
-    while not protocol.is_open or protocol._is_paused:  # noqa: ASYNC110 (no event tells it)
-        await asyncio.sleep(0)
+    protocol.open(RequestHead("GET", b"/v1/stream", "1.1", FIELDS), [], lambda _: listener)
     transport.written = b""
-    return protocol, transport, state
+    return protocol, transport, listener
 
 
 async def told(pieces, takes=()):
-    """What a connection tells its application, and does to its client; `takes` are how many text messages the
-    application takes at once, time after time, as long as they last.
-    """
-    protocol, transport, state = await opened()
-    heard, queued = [], []
-    remaining = iter(takes)
-
-    def take(messages):
-        assert protocol._messages.empty(), "what waits comes first"
-        count = min(next(remaining, 0), len(messages))
-        heard.extend(message.decode() for message in messages[:count])
-        return count
-
-    async def listen():
-        while (message := await protocol._receive())["type"] != "websocket.disconnect":
-            queued.append(message.get("text", message.get("bytes")))
-            heard.append(queued[-1])
-
-    if takes:
-        protocol.take_texts = take
-    listening = asyncio.create_task(listen())
+    """What a connection tells its door, and does to its client."""
+    protocol, transport, listener = opened(takes)
     for piece in pieces:
         if transport.closed:
             break
         protocol.data_received(piece)
         await asyncio.sleep(0)
-    while protocol._is_paused and not transport.closed:  # noqa: ASYNC110 (no event tells it)
+    while protocol.state.tasks or (protocol._is_paused and not transport.closed):  # noqa: ASYNC110 (no event tells it)
         await asyncio.sleep(0)
-    for _ in range(3):
-        await asyncio.sleep(0)
-    result = Told(heard, queued, transport.written, transport.closed)
-    await finish([listening, *state.tasks])
-    return result
-
-
-async def finish(tasks) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+    return Told(listener.heard, transport.written, transport.closed)
 
 
 def told_by_the_library(stream):
@@ -191,7 +171,7 @@ def told_by_the_library(stream):
         written += library.data_to_send()
         if SEND_EOF in written:
             break
-    return Told(heard, heard, b"".join(written), SEND_EOF in written)
+    return Told(heard, b"".join(written), SEND_EOF in written)
 
 
 def in_pieces(stream, cuts):
@@ -201,38 +181,51 @@ def in_pieces(stream, cuts):
 
 @settings(max_examples=tries(60))
 @example(FRAGMENT + frame(Opcode.TEXT, b"amidst"), [], [8])
-@given(streams, st.lists(st.integers(0, 4_000), max_size=8), st.lists(st.integers(0, 8), min_size=1, max_size=12))
+@given(streams, st.lists(st.integers(0, 4_000), max_size=8), st.lists(st.integers(1, 8), min_size=1, max_size=12))
 def test_a_node_tells_and_does_what_the_library_would(stream, cuts, takes):
     pieces = in_pieces(stream, cuts)
 
     async def compare():
         expected = told_by_the_library(stream)
         assert await told(pieces) == expected
-        some_at_once = await told(pieces, takes)
-        assert some_at_once._replace(queued=expected.queued) == expected
+        assert await told(pieces, takes) == expected
 
     asyncio.run(compare())
 
 
-def test_what_a_busy_client_sends_is_taken_at_once_wherever_reads_begin():
+def test_what_a_busy_client_sends_is_taken_wherever_reads_begin():
     orders = [f'{{"request_id":{number}}}' for number in range(100)]
     stream = b"".join(frame(Opcode.TEXT, order.encode()) for order in orders)
     for size in (1, 7, 100, 4_000):
         pieces = [stream[at : at + size] for at in range(0, len(stream), size)]
-        heard = asyncio.run(told(pieces, [100] * len(stream)))
-        assert heard == Told(orders, [], b"", False)
+        assert asyncio.run(told(pieces)) == Told(orders, b"", False)
+
+
+async def test_all_plain_frames_of_a_read_come_in_one_call():
+    protocol, _, listener = opened()
+    protocol.data_received(frame(Opcode.TEXT, b"order") * 100)
+    assert (len(listener.heard), listener.calls) == (100, 1)
+
+
+async def test_a_client_that_does_not_read_its_answers_is_not_listened_to_until_it_does():
+    protocol, transport, listener = opened()
+    protocol.pause_writing()
+    protocol.data_received(frame(Opcode.PING, b"") + frame(Opcode.TEXT, b"order"))
+    assert (listener.heard, transport.written) == ([], b"\x8a\x00")
+    protocol.resume_writing()
+    await asyncio.sleep(0)
+    assert listener.heard == ["order"]
 
 
 def test_what_came_before_the_end_and_waits_is_read_for_the_close_frame_of_the_client():
     async def end() -> bool:
-        protocol, transport, state = await opened()
+        protocol, transport, _ = opened([1])
         waits = frame(Opcode.TEXT, b"queued") + frame(Opcode.TEXT, b" " * SLICE_BYTES)
         protocol.data_received(waits + frame(Opcode.CLOSE, b"\x03\xe8"))
-        assert not transport.closed, "a slice was read, and the application is to take its message first"
+        assert not transport.closed, "a slice was read, and the door holds the connection"
         protocol.end(GOING_AWAY, "the node is shutting down")
         for _ in range(10):
             await asyncio.sleep(0)
-        await finish(state.tasks)
         return transport.closed
 
     assert asyncio.run(end())

@@ -16,8 +16,8 @@ from raftbook.node.garbage_collector import (
     tune_garbage_collector,
     without_looks,
 )
-from raftbook.process import node as runner
-from raftbook.server import server as http_server
+from raftbook.process.node_app import server_of
+from raftbook.process.running import new_event_loop
 from raftbook_bench.load import client_frame
 from tests.support.server import free_listener
 from tests.support.single_node import single_node
@@ -153,7 +153,7 @@ def test_what_is_restored_is_never_looked_at(tuned):
 @pytest.mark.parametrize("traffic", [http_traffic, stream_traffic])
 def test_connections_requests_subscriptions_and_refusals_leave_no_cycles(tmp_path, traffic):
     """On the loop of a node: asyncio's own leaves one behind each connection."""
-    with asyncio.Runner(loop_factory=runner.new_event_loop) as loop:
+    with asyncio.Runner(loop_factory=new_event_loop) as loop:
         # The collector also finds what other threads leave. A cycle for each connection would be at least this many.
         assert loop.run(cycles_left(tmp_path, traffic)) < CONNECTIONS
 
@@ -161,7 +161,7 @@ def test_connections_requests_subscriptions_and_refusals_leave_no_cycles(tmp_pat
 async def cycles_left(tmp_path, traffic) -> int:
     async with single_node(tmp_path) as service:
         listener = free_listener()
-        server = http_server.HttpServer(service)
+        server = server_of(service)
         serving = asyncio.create_task(server.serve(sockets=[listener]))
         await traffic(listener.getsockname())
         gc.collect()

@@ -15,7 +15,6 @@ import pytest
 
 from cli.commands.operating.cluster import _with_histories, advice
 from raftbook.client import RaftbookClient
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import NotReadyError
 from raftbook.file_names import HISTORY_NAME
 from raftbook.history.messages import Settings
@@ -23,6 +22,7 @@ from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.node.service import NodeService
+from raftbook.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.types import DAY_NS
 from tests.support.raw_http import until
@@ -177,7 +177,7 @@ async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tm
         "cli.commands.operating.cluster.HISTORY_WAIT_S", 60
     )  # The status does not wait for a history that fails.
     monkeypatch.setattr("sys.executable", "/bin/false")
-    async with market(tmp_path) as service, serve(make_app(service)) as url, RaftbookClient(url) as client:
+    async with market(tmp_path) as service, serve(NodeApp(service)) as url, RaftbookClient(url) as client:
         await until(lambda: service.history.fault)
         assert "times in a row" in (await client.node())["history_fault"]
         assert [one.samples[0].value for one in service.collect_metrics() if "history_failing" in one.name] == [1]

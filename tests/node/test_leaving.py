@@ -13,7 +13,9 @@ import uvloop
 
 from raftbook.config.cluster import LimitsConfig
 from raftbook.json_format import command_from_fields
+from raftbook.process.node_app import server_of
 from raftbook.server import server as http_server
+from raftbook.server.server import BoundedServer
 from tests.support.direct_service import DirectService
 from tests.support.sample_orders import ACME, order
 from tests.support.server import free_listener, url_of
@@ -29,9 +31,9 @@ LAST_WORDS = b"\r\nconnection: close\r\n"
 @contextlib.asynccontextmanager
 async def serving(
     service: DirectService | None = None,
-) -> AsyncIterator[tuple[http_server.HttpServer, socket.socket]]:
+) -> AsyncIterator[tuple[BoundedServer, socket.socket]]:
     listener = free_listener()
-    server = http_server.HttpServer(service or DirectService())
+    server = server_of(service or DirectService())
     task = asyncio.create_task(server.serve(sockets=[listener]))
     try:
         async with asyncio.timeout(20):
@@ -188,5 +190,5 @@ async def test_a_subscriber_that_does_not_read_does_not_hold_the_node():
             assert not server.server_state.connections
 
 
-def buffered_bytes(server: http_server.HttpServer) -> int:
+def buffered_bytes(server: BoundedServer) -> int:
     return sum(protocol.transport.get_write_buffer_size() for protocol in server.server_state.connections)

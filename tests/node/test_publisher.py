@@ -8,8 +8,8 @@ import pytest
 
 from raftbook.engine.state.event_writer import Journal
 from raftbook.errors import NotHeldError, NotReadyError
-from raftbook.node.publisher import Publisher, Report
-from raftbook.vocabulary.execution import Execution
+from raftbook.node.publisher import Publisher
+from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import NO_ORIGIN
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.doors.v1.door import make_app
 from raftbook.process.gateway import ShardGateway
+from raftbook.process.node_app import NodeApp
 from raftbook.sharding.map_file import GatewayFile
 from raftbook.sharding.shard_map import Shard, ShardMap
 from raftbook.sharding.shards import Upstream
@@ -52,7 +52,7 @@ async def add_instruments(http: httpx.AsyncClient, symbols: Iterable[str] = ("AC
 @pytest.fixture
 async def market():
     services = {name: DirectService(make_config(f"{name}:1")) for name in SYMBOLS}
-    links = {name: Link(make_app(service)) for name, service in services.items()}
+    links = {name: Link(NodeApp(service)) for name, service in services.items()}
     shards = [Shard(name, (f"http://{name}:1",), symbols) for name, symbols in SYMBOLS.items()]
     file = GatewayFile(ShardMap("test", shards), LimitsConfig(), SecurityConfig())
     app = ShardGateway(file, "127.0.0.1:8100", lambda shard: Upstream(shard, transport=links[shard.name]))

@@ -14,9 +14,9 @@ from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import SecurityConfig
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import ConfigError
-from raftbook.process.gateway import NAME, checked_address, load_tls, make_server, reload
+from raftbook.process.gateway import NAME, checked_address, make_server, reload, tls_of_gateway
+from raftbook.process.node_app import NodeApp
 from raftbook.security.tls import client_context
 from raftbook.sharding.map_file import load_gateway_file, parse_gateway_file
 from raftbook.sharding.shards import Upstream
@@ -47,7 +47,7 @@ class Nodes:
     """The shards' nodes, and what the gateway made to reach them."""
 
     def __init__(self) -> None:
-        self.apps = {name: make_app(DirectService(make_config(f"{name}:1"))) for name in ("north", "south")}
+        self.apps = {name: NodeApp(DirectService(make_config(f"{name}:1"))) for name in ("north", "south")}
         self.connected: list[str] = []
 
     def connect(self, shard: Shard) -> Upstream:
@@ -110,7 +110,7 @@ async def test_over_tls_only_who_shows_a_certificate_is_let_in(tmp_path: Path):
     text = f"{GATEWAY}[security]\n{FILES}require_client_certificates = true\n{NORTH}"
     (tmp_path / "shards.toml").write_text(text)
     file = load_gateway_file(tmp_path / "shards.toml")
-    tls = load_tls(file.security, "127.0.0.1")
+    tls = tls_of_gateway(file.security, "127.0.0.1")
     assert tls is not None
     ca, certificate, key = folder.certificate_file("ca"), folder.certificate_file("desk"), folder.key_file("desk")
     async with serving(file, Nodes(), tls) as (_, url):
@@ -131,7 +131,7 @@ def test_a_certificate_of_another_process_is_refused(tmp_path: Path):
         ca_file=str(tmp_path / "ca.pem"), certificate_file=str(tmp_path / "n1.pem"), key_file=str(tmp_path / "n1.key")
     )
     with pytest.raises(ConfigError, match="not for node gateway, so no peer would accept it"):
-        load_tls(security, "127.0.0.1")
+        tls_of_gateway(security, "127.0.0.1")
 
 
 async def test_an_address_that_asks_too_often_is_told_so():
@@ -217,7 +217,7 @@ async def test_a_renewed_certificate_is_taken(tmp_path: Path):
     path = tmp_path / "shards.toml"
     path.write_text(f"{GATEWAY}[security]\n{FILES}{NORTH}")
     file = load_gateway_file(path)
-    tls = load_tls(file.security, "127.0.0.1")
+    tls = tls_of_gateway(file.security, "127.0.0.1")
     assert tls is not None
     before = tls.expires_at
     folder.renew(NAME, hosts=None, now=datetime.now(UTC), days=500)

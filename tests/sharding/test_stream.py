@@ -12,9 +12,9 @@ from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.doors.v1.door import make_app
 from raftbook.errors import ProblemError
 from raftbook.process.gateway import ShardGateway
+from raftbook.process.node_app import NodeApp
 from raftbook.sharding.map_file import GatewayFile
 from raftbook.sharding.shard_map import Shard, ShardMap
 from tests.sharding.conftest import SYMBOLS, add_instruments
@@ -44,7 +44,7 @@ async def streams():
             listeners = free_listener(), free_listener()
             urls = tuple(url_of(listener) for listener in listeners)
             services[name] = DirectService(make_config(*(url.removeprefix("http://") for url in urls)))
-            app = make_app(services[name])
+            app = NodeApp(services[name])
             first_nodes[name] = await opened.enter_async_context(AsyncExitStack())
             await first_nodes[name].enter_async_context(serve(app, listeners[0]))
             await opened.enter_async_context(serve(app, listeners[1]))

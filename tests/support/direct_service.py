@@ -15,11 +15,10 @@ from raftbook.errors import BusyError, NoQuorumError, NotHeldError, NotReadyErro
 from raftbook.member.releases import check_level
 from raftbook.node.feed_keeper import FeedKeeper
 from raftbook.node.known_nodes import KnownNodes, known_nodes
-from raftbook.node.publisher import Report
 from raftbook.node.status import PeerStatus
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.direct_history import DirectHistory, take_in
 

@@ -10,7 +10,7 @@ import httpx
 import msgspec
 
 from raftbook.config.cluster import SecurityConfig
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from raftbook.security.signing import STREAM_TARGET
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number, Role
@@ -22,8 +22,6 @@ from tests.support.stream_client import open_stream
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
-
-    from starlette.applications import Starlette
 
     from raftbook.security.signing import ApiKey
     from tests.support.stream_client import StreamClient
@@ -59,7 +57,7 @@ class Venue:
     """A node that requires keys, and clients of it."""
 
     service: DirectService
-    app: Starlette
+    app: NodeApp
     transport: httpx.ASGITransport
     node: str
 
@@ -88,7 +86,7 @@ def config_with_keys(**limits):
 
 async def venue_of(config) -> Venue:
     service = DirectService(config)
-    app = make_app(service)
+    app = NodeApp(service)
     venue = Venue(service, app, httpx.ASGITransport(app), service.origin)
     await venue.submit(ACME, *KEYS)
     return venue

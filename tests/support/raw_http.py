@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from raftbook.config.cluster import SecurityConfig
-from raftbook.server.server import HttpServer
+from raftbook.process.node_app import server_of
+from raftbook.server.server import BoundedServer
 from tests.support.direct_service import DirectService, make_config
 from tests.support.server import free_listener
 
@@ -30,12 +31,12 @@ PATIENCE_S = 20
 @contextlib.asynccontextmanager
 async def serving(
     *, tls: ssl.SSLContext | None = None, security: SecurityConfig | None = None, **limits: float
-) -> AsyncIterator[tuple[HttpServer, Address]]:
+) -> AsyncIterator[tuple[BoundedServer, Address]]:
     listener = free_listener()
     # So that a client that reads nothing is soon noticed: accepted sockets have the buffers of their listener.
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
     config = msgspec.structs.replace(make_config(**limits), security=security or SecurityConfig())
-    server = HttpServer(DirectService(config), tls=tls)
+    server = server_of(DirectService(config), tls=tls)
     address = listener.getsockname()
     task = asyncio.create_task(server.serve(sockets=[listener]))
     try:

@@ -6,13 +6,22 @@ import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from raftbook.config.cluster import LimitsConfig
+from msgspec.structs import replace
+
+from raftbook.config.cluster import BinanceConfig, LimitsConfig
+from raftbook.process.node_app import NodeApp
 from raftbook.server.server import BoundedServer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from starlette.types import ASGIApp
+
+
+def with_binance(service) -> NodeApp:
+    """The doors of a node that also serves Binance's API."""
+    service.config = replace(service.config, binance=BinanceConfig(enabled=True))
+    return NodeApp(service)
 
 
 def free_listener() -> socket.socket:

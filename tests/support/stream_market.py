@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import httpx
 
-from raftbook.doors.v1.door import make_app
+from raftbook.process.node_app import NodeApp
 from tests.support.direct_service import DirectService, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve
@@ -16,17 +17,22 @@ from tests.support.server import free_listener, serve
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from raftbook.doors.v1.stream.node_session import Stream
+    from raftbook.desk.feeds.delivery import FeedFigures
 
 
 class StreamMarket:
     """A node with an open market, and a client of its HTTP interface."""
 
-    def __init__(self, service: DirectService, stream: Stream, url: str, http: httpx.AsyncClient) -> None:
+    def __init__(self, service: DirectService, figures: FeedFigures, url: str, http: httpx.AsyncClient) -> None:
         self.service = service
-        self.stream = stream
+        self.figures = figures
         self.url = url
         self.http = http
+
+    async def streams_closed(self) -> None:
+        """Returns when the node has no connection to its stream."""
+        while "raftbook_feed_connections 0.0" not in (await self.http.get("/metrics")).text:  # noqa: ASYNC110 (no event)
+            await asyncio.sleep(0.002)
 
     async def enter(self, *commands: dict) -> list[dict]:
         """Commands in one entry; their reports."""
@@ -39,9 +45,9 @@ class StreamMarket:
 async def open_stream_market(**limits: int) -> AsyncIterator[StreamMarket]:
     """For its clients the system buffers little, so that what they do not read waits in the node."""
     service = DirectService(make_config(**limits))
-    app = make_app(service)
+    app = NodeApp(service)
     listener = free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
     async with serve(app, listener) as url, httpx.AsyncClient(base_url=url) as http:
         assert (await http.post("/v1/instruments", json=ACME)).status_code == 200
-        yield StreamMarket(service, app.state.stream, url, http)
+        yield StreamMarket(service, app.desk.delivery.figures, url, http)

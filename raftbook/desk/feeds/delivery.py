@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from raftbook.desk.feeds.alarm import Alarm
-from raftbook.desk.feeds.outlet import StreamConnection
-from raftbook.doors.v1.reading.query import check_symbol
+from raftbook.desk.feeds.outlet import Outlet
 from raftbook.errors import ProblemError
 from raftbook.feed import Feed, MarketChannel
 from raftbook.feed.channels import Snapshot
+from raftbook.near_names import check_symbol
 from raftbook.server.formats.frames import Encoding, frame_in_pieces
 from raftbook.server.formats.slices import Items
 
@@ -68,7 +68,7 @@ class Block(NamedTuple):
 class Subscription:
     """The subscriber has everything up to `position`."""
 
-    connection: StreamConnection
+    outlet: Outlet
     group: Group
     position: int
     timer: asyncio.TimerHandle | None = None
@@ -171,7 +171,7 @@ class Delivery:
 
     def subscribe(
         self,
-        connection: StreamConnection,
+        outlet: Outlet,
         channel: MarketChannel | MessageChannel,
         encoding: Encoding,
         from_sequence: int | None,
@@ -192,7 +192,7 @@ class Delivery:
         group = self._groups.get(key)
         if group is None:
             group = self._groups[key] = Group(channel, encoding, interval_s)
-        subscription = Subscription(connection, group, from_sequence or 0)
+        subscription = Subscription(outlet, group, from_sequence or 0)
         if from_sequence is not None and from_sequence > group.channel.head(feed):
             group.members[subscription] = None
             subscription.timer = asyncio.get_running_loop().call_later(AHEAD_WAIT_S, self._give_up, subscription, fail)
@@ -220,13 +220,13 @@ class Delivery:
             if block is None:
                 self._join(subscription)
                 return
-            self._queue(subscription.connection, block)
+            self._queue(subscription.outlet, block)
         del group.joining[subscription]
         if not group.members:
             group.head = head
         group.members[subscription] = None
         subscription.position = head
-        subscription.connection.flush()
+        subscription.outlet.flush()
 
     def _join(self, subscription: Subscription) -> None:
         """Lets the subscriber wait for a snapshot: the one being written for its group, or a new one."""
@@ -271,8 +271,8 @@ class Delivery:
         group.writing = None
         writing.close()
         for subscription in waiting:
-            self._queue(subscription.connection, block)
-            subscription.connection.flush()
+            self._queue(subscription.outlet, block)
+            subscription.outlet.flush()
             self._begin(subscription, head)
         return True
 
@@ -285,14 +285,6 @@ class Delivery:
         if not group.members and not group.joining:
             del self._groups[group.channel.key, group.encoding, group.interval_s]
         self.figures.subscriptions -= 1
-
-    def closed(self, connection: StreamConnection) -> None:
-        """Ends the subscriptions of a client that is gone."""
-        for subscription in connection.subscriptions.values():
-            self.unsubscribe(subscription)
-        connection.subscriptions.clear()
-        if connection.has_fallen_behind:
-            self.figures.dropped += 1
 
     def _give_up(self, subscription: Subscription, fail: Callable[[ProblemError], None]) -> None:
         subscription.timer = None
@@ -329,7 +321,7 @@ class Delivery:
         began_at = loop.time()
         next_due_at = float("inf")
         feed = self._feed()
-        touched: list[StreamConnection] = []
+        touched: list[Outlet] = []
         for group in self._groups.values():
             head = group.channel.head(feed)
             if head <= group.head:
@@ -340,14 +332,14 @@ class Delivery:
             group.due_at = began_at + group.interval_s
             group.head = head
             self._deliver_to(group, feed, touched)
-        for connection in touched:
-            connection.flush()
+        for outlet in touched:
+            outlet.flush()
         ended_at = loop.time()
         self._free_at = ended_at + REST * (ended_at - began_at)
         if next_due_at != float("inf"):
             self._alarm.set(max(next_due_at, self._free_at), self._deliver)
 
-    def _deliver_to(self, group: Group, feed: Feed, touched: list[StreamConnection]) -> None:
+    def _deliver_to(self, group: Group, feed: Feed, touched: list[Outlet]) -> None:
         head, figures = group.head, self.figures
         block, after = None, -1
         for subscription in list(group.members):
@@ -363,14 +355,14 @@ class Delivery:
             if block.message_count:
                 figures.messages_sent += block.message_count
                 figures.bytes_sent += len(block.frames)
-                if subscription.connection.queue(block.frames):
-                    touched.append(subscription.connection)
+                if subscription.outlet.queue(block.frames):
+                    touched.append(subscription.outlet)
         group.forget_blocks()
 
-    def _queue(self, connection: StreamConnection, block: Block) -> None:
+    def _queue(self, outlet: Outlet, block: Block) -> None:
         self.figures.messages_sent += block.message_count
         self.figures.bytes_sent += len(block.frames)
         if block.is_snapshot:
-            connection.queue_snapshot(block.frames)
+            outlet.queue_snapshot(block.frames)
         else:
-            connection.queue(block.frames)
+            outlet.queue(block.frames)

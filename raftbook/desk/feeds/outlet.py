@@ -1,43 +1,22 @@
-"""One connection to the stream: the frames that wait to be written to it, and their limit."""
+"""The frames that wait to be written to one connection, and their limit."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+import asyncio
+from typing import Final
 
 from raftbook.json_format import Json
+from raftbook.server.conversation import Socket
 from raftbook.server.formats.frames import Encoding
-
-if TYPE_CHECKING:
-    from raftbook.desk.feeds.delivery import Subscription
 
 FELL_BEHIND: Final = 4008
 
 
-class FrameSocket(Protocol):
-    """A WebSocket to which whole frames are written; server/websocket_protocol.py provides it."""
-
-    on_leave: Callable[[], None] | None
-    is_busy: Callable[[], bool] | None
-    take_texts: Callable[[Sequence[bytes]], int] | None
-
-    @property
-    def is_open(self) -> bool: ...
-    @property
-    def buffered_bytes(self) -> int: ...
-    def write_frames(self, frames: bytes) -> None: ...
-    def end(self, code: int, reason: str) -> None: ...
-    async def drained(self) -> None: ...
-
-
-class StreamConnection:
-    """The keys of `subscriptions` name the channel, and its symbol or account."""
-
-    def __init__(self, socket: FrameSocket, encoding: Encoding, max_backlog_bytes: int) -> None:
+class Outlet:
+    def __init__(self, socket: Socket, max_backlog_bytes: int) -> None:
         self.socket = socket
-        self.encoding = encoding
+        self.encoding = Encoding.JSON
         """The encoding of the client's last frame. Messages that answer no frame use it."""
-        self.subscriptions: dict[tuple[str, ...], Subscription] = {}
         self.has_fallen_behind = False
         self._max_backlog_bytes = max_backlog_bytes
         self._allowed_bytes = max_backlog_bytes
@@ -48,6 +27,11 @@ class StreamConnection:
         """Writes one message, after all queued frames."""
         self._queued.append((encoding or self.encoding).frame(message))
         self.flush()
+
+    def say_soon(self, message: Json, encoding: Encoding) -> None:
+        """Writes the message at the end of this turn of the loop, together with others."""
+        if self.queue(encoding.frame(message)):
+            asyncio.get_running_loop().call_soon(self.flush)
 
     def queue(self, frames: bytes) -> bool:
         """Queues frames until `flush`. Returns True if nothing was queued before."""

@@ -2,7 +2,7 @@
 
 It only translates: commands, events, history and limits are those of /v1. The engine knows nothing of it.
 
-    api         tells its requests from those of /v1, and puts the same middleware around them
+    door        which requests are for this API
     http_api    requests over HTTP; ws_api over the WebSocket /ws-api/v3, and websocket what all WebSockets share
     streams     the WebSockets /ws and /stream; market_streams has their events
     backend     what requests over HTTP and over WebSockets share
@@ -16,9 +16,3 @@ It only translates: commands, events, history and limits are those of /v1. The e
     shapes      instruments, orders and trades as Binance shows them
     errors      errors with Binance's codes and texts
 """
-
-from __future__ import annotations
-
-from raftbook.doors.binance.api import with_binance
-
-__all__ = ["with_binance"]

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import sys
 import zlib
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
+from raftbook.desk.order_pasts import KnownOrder, acceptance_times, ended_orders, known_orders
 from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
 from raftbook.doors.binance import shapes
 from raftbook.doors.binance.calls import TIMEOUT_S, Call, is_listed
 from raftbook.doors.binance.errors import MALFORMED, UNKNOWN_ORDER, BinanceError
 from raftbook.doors.binance.market import find_trades, named_instruments
-from raftbook.doors.binance.shapes import MILLISECOND_NS, KnownOrder
+from raftbook.doors.binance.shapes import MILLISECOND_NS
 from raftbook.engine.state.listing import Fees
-from raftbook.history.items import ended_order_of
-from raftbook.history.questions import TAKER, Acceptances, Answer, Find, FindAcceptances, FindEnds, Page
+from raftbook.history.questions import TAKER, Answer, Find, Page
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
 from raftbook.server.formats.slices import Items
-from raftbook.vocabulary.event_bytes import decode_order, decode_trade
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, AccountStatus, OrderStatus, Side
@@ -39,7 +39,7 @@ async def find_order(call: Call) -> KnownOrder:
     """The order that the request names. If the exchange has forgotten it, the history knows it by its `orderId`."""
     instrument, account = call.instrument(), call.known_signer.account
     order_id, client_order_id = call.values["orderId"], call.values["origClientOrderId"]
-    exchange = call.service.state.exchange
+    exchange = call.reads.state.exchange
     if order_id is not None:
         found = exchange.order(order_id)
     elif client_order_id is not None:
@@ -47,9 +47,9 @@ async def find_order(call: Call) -> KnownOrder:
     else:
         raise BinanceError(MALFORMED, "orderId")
     if found is not None:
-        known = await known_orders(call, [found])
+        known = await known_orders(call.reads, [found])
     else:
-        known = [] if order_id is None else await _ended(call, [order_id])
+        known = [] if order_id is None else await ended_orders(call.reads, account, [order_id])
     if not known or not is_named(known[0].order, instrument.symbol, account, client_order_id):
         raise BinanceError(UNKNOWN_ORDER)
     return known[0]
@@ -61,10 +61,10 @@ def is_named(order: OrderState, symbol: str, account: str, client_order_id: str 
 
 
 async def open_orders(call: Call) -> Items:
-    instruments = call.service.state.exchange.instruments
+    instruments = call.reads.state.exchange.instruments
     symbol = None if call.values["symbol"] is None else call.instrument().symbol
     found = [one for one in await _find(call, symbol, LIVE) if is_listed(instruments[one.symbol])]
-    return _written(call, await known_orders(call, found))
+    return _written(call, await known_orders(call.reads, found))
 
 
 async def all_orders(call: Call) -> Items:
@@ -74,66 +74,26 @@ async def all_orders(call: Call) -> Items:
     found = await _find(call, symbol, tuple(OrderStatus), from_id or 0)
     if from_time is not None or to_time is not None:
         first, end = from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
-        times = await _acceptance_times(call, found)
+        times = await acceptance_times(call.reads, found)
         found = [one for one, time in zip(found, times, strict=True) if first <= time < end]
     limit = values["limit"]
     page = found[-limit:] if from_id is None and from_time is None else found[:limit]
-    return _written(call, await known_orders(call, page))
+    return _written(call, await known_orders(call.reads, page))
 
 
 async def _find(
     call: Call, symbol: str | None, statuses: Collection[OrderStatus], from_order_id: int = 0
 ) -> list[OrderState]:
     """The orders of the account, by rising id."""
-    exchange = call.service.state.exchange
+    exchange = call.reads.state.exchange
     conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
-    async with call.slices.reading(call.client, known_count(exchange, conditions)):
-        return await find_orders(call.service.state.exchange, conditions, sys.maxsize, call.slices.turn)
+    async with call.desk.reading(call.caller, known_count(exchange, conditions)):
+        return await find_orders(call.reads.state.exchange, conditions, sys.maxsize, call.desk.slices.turn)
 
 
 def _written(call: Call, orders: Sequence[KnownOrder]) -> Items:
-    instruments = call.service.state.exchange.instruments
+    instruments = call.reads.state.exchange.instruments
     return Items(orders, lambda known: shapes.known_order_to_json(known, instruments[known.order.symbol]))
-
-
-async def known_orders(call: Call, orders: Sequence[OrderState]) -> list[KnownOrder]:
-    """The orders, with what only the history knows of them."""
-    live = [one for one in orders if one.status in LIVE]
-    traded_at = _latest_trades(call, {one.symbol for one in live if one.filled_quantity})
-    known = {
-        one.order_id: KnownOrder(one, accepted_at, traded_at.get(one.order_id, accepted_at))
-        for one, accepted_at in zip(live, await _acceptance_times(call, live), strict=True)
-    }
-    ended = await _ended(call, [one.order_id for one in orders if one.status not in LIVE])
-    known |= {one.order.order_id: one for one in ended}
-    return [known.get(one.order_id) or KnownOrder(one, 0, 0) for one in orders]
-
-
-async def _acceptance_times(call: Call, orders: Sequence[OrderState]) -> list[int]:
-    if not orders:
-        return []
-    question = FindAcceptances(tuple(one.order_id for one in orders))
-    return (await call.service.history.ask(question, Acceptances, timeout_s=TIMEOUT_S)).times
-
-
-def _latest_trades(call: Call, symbols: Iterable[str]) -> dict[int, int]:
-    """When orders traded last. The node has the latest 1,000 trades of an instrument at hand."""
-    times = {}
-    for symbol in symbols:
-        for raw in call.service.state.exchange.books[symbol].trades:
-            trade = decode_trade(raw)
-            times[trade.maker_order_id] = times[trade.taker_order_id] = trade.timestamp
-    return times
-
-
-async def _ended(call: Call, order_ids: Sequence[int]) -> list[KnownOrder]:
-    """Those of these orders of the account that have ended."""
-    if not order_ids:
-        return []
-    question = FindEnds(call.known_signer.account, tuple(order_ids))
-    page = await call.service.history.ask(question, Page, timeout_s=TIMEOUT_S)
-    ends = [(ended_order_of(answer.item), answer.note) for answer in page.answers]
-    return [KnownOrder(decode_order(end.order), accepted_at, end.timestamp, end.reason) for end, accepted_at in ends]
 
 
 # --- Trades -----------------------------------------------------------------------------------------------------------
@@ -164,7 +124,7 @@ def _trade(answer: Answer, instrument: Instrument) -> Json:
 
 async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[Json]:
     question = Find("fills", sys.maxsize, accounts=(order.account,), order_id=order.order_id)
-    found = (await call.service.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
+    found = (await call.reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
     return [
         shapes.fill_to_json(decode_trade(answer.item), instrument, is_maker=not answer.note & TAKER) for answer in found
     ]
@@ -175,7 +135,7 @@ async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[J
 
 async def account(call: Call) -> Json:
     """The commission is the highest that the account pays in any instrument."""
-    exchange, name = call.service.state.exchange, call.known_signer.account
+    exchange, name = call.reads.state.exchange, call.known_signer.account
     fees = [fees_of(call, instrument) for instrument in named_instruments(call)]
     highest = Fees(max((one.maker for one in fees), default=0), max((one.taker for one in fees), default=0))
     is_active = exchange.account_record(name).status is AccountStatus.ACTIVE
@@ -225,7 +185,7 @@ async def trade_fees(call: Call) -> list[Json]:
 
 
 def fees_of(call: Call, instrument: Instrument) -> Fees:
-    settlement = call.service.state.exchange.books[instrument.symbol].listing.settlement
+    settlement = call.reads.state.exchange.books[instrument.symbol].listing.settlement
     assert settlement is not None, "only instruments with assets are listed"
     return settlement.fees_of(call.known_signer.account)
 
@@ -235,7 +195,7 @@ def fees_of(call: Call, instrument: Instrument) -> Fees:
 
 async def order_counts(call: Call) -> list[Json]:
     """How many orders the account has sent to this node."""
-    return shapes.order_limits_to_json(call.service.config, call.order_counts.of(call.known_signer.account))
+    return shapes.order_limits_to_json(call.reads.config, call.order_counts.of(call.known_signer.account))
 
 
 async def order_lists(_: Call) -> list[Json]:

@@ -12,16 +12,16 @@ from typing import Final, NoReturn
 
 import msgspec
 
+from raftbook.desk.order_pasts import acceptance_times
+from raftbook.desk.reads import Reads
 from raftbook.doors.binance import shapes
-from raftbook.doors.binance.calls import TIMEOUT_S, is_listed
+from raftbook.doors.binance.calls import is_listed
 from raftbook.doors.binance.shapes import MILLISECOND_NS, notional
 from raftbook.errors import NotReadyError
 from raftbook.feed import Feed, Message
 from raftbook.feed.feed import FeedEntry
-from raftbook.history.questions import Acceptances, FindAcceptances
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
-from raftbook.node.service import NodeService
 from raftbook.vocabulary.events import Event, OrderEvent, OrderState, Trade, TransferEvent
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind, Number, OrderStatus, Reason
@@ -48,13 +48,12 @@ class AccountEvents:
         self._orders = {order.order_id: order for order in feed.exchange.orders(account)}
         self._accepted: dict[int, int] = {}
 
-    async def find_acceptances(self, service: NodeService) -> None:
+    async def find_acceptances(self, reads: Reads) -> None:
         """Ask when the orders were accepted that were open already. If the history does not answer, nobody knows."""
-        if self._orders:
-            with contextlib.suppress(NotReadyError):
-                question = FindAcceptances((*self._orders,))
-                found = await service.history.ask(question, Acceptances, timeout_s=TIMEOUT_S)
-                self._accepted = dict(zip(question.order_ids, found.times, strict=True))
+        with contextlib.suppress(NotReadyError):
+            orders = [*self._orders.values()]
+            times = await acceptance_times(reads, orders)
+            self._accepted = {order.order_id: time for order, time in zip(orders, times, strict=True)}
 
     def message(self, event: Json) -> Message:
         return {"subscriptionId": self._subscription_id, "event": event}

@@ -13,10 +13,10 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from raftbook.desk.caller import Caller
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.desk.reads import Reads
 from raftbook.doors.binance.errors import INVALID_SYMBOL, MALFORMED, NOT_REQUIRED, UNAVAILABLE, UNREAD, BinanceError
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
-from raftbook.node.service import NodeService
-from raftbook.server.formats.slices import Slices
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
 
@@ -66,19 +66,19 @@ class Counts:
 
 
 class Call(NamedTuple):
-    """A request with the values of its parameters by name: what was sent, the default, or None.
+    """A request with the values of its parameters by name: what was sent, the default, or None."""
 
-    Large answers of one `client` wait for each other; see server/formats/slices.py.
-    """
-
-    service: NodeService
-    slices: Slices
-    client: str
+    desk: NodeDesk
+    caller: Caller
     values: Mapping[str, Any]
     order_counts: Counts
     """How many orders each account has sent."""
     signer: Signer | None = None
     """Who sent it, if the request needs a key."""
+
+    @property
+    def reads(self) -> Reads:
+        return self.desk.reads
 
     @property
     def known_signer(self) -> Signer:
@@ -88,9 +88,9 @@ class Call(NamedTuple):
 
     def instrument(self) -> Instrument:
         """That of the parameter `symbol`."""
-        instrument = self.service.state.exchange.instruments.get(self.values["symbol"])
+        instrument = self.reads.state.exchange.instruments.get(self.values["symbol"])
         if instrument is None or not is_listed(instrument):
-            raise no_such_symbol(self.service.stale_since)
+            raise no_such_symbol(self.reads.stale_since)
         return instrument
 
 

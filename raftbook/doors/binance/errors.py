@@ -5,14 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from structlog import get_logger
-
 from raftbook.errors import RaftbookError
 from raftbook.json_format import Json
-from raftbook.server.formats.problems import problem_of
+from raftbook.server.formats.problems import problem_of, unexpected
 from raftbook.vocabulary.types import Reason
-
-_log = get_logger()
 
 
 class Fault(NamedTuple):
@@ -117,7 +113,7 @@ def fault_of(error: Exception) -> Fault:
     if isinstance(error, BinanceError):
         return error.fault
     if not isinstance(error, RaftbookError):
-        _log.error("unexpected error", exc_info=error)
+        unexpected(error)
         return INTERNAL
     problem = problem_of(error)
     fault = _FAULTS.get(problem.code) or Fault(problem.status, INTERNAL.code, problem.detail)

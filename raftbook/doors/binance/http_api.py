@@ -15,14 +15,14 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftbook.desk.access import address_of
-from raftbook.desk.feeds.staleness import STALE_HEADER
 from raftbook.doors.binance.backend import Backend
 from raftbook.doors.binance.errors import REPEATED, UNSUPPORTED, BinanceError, fault_of
 from raftbook.doors.binance.requests import REQUESTS
-from raftbook.doors.v1.reading.body import read_body
+from raftbook.doors.callers import caller_of, keep_caller
 from raftbook.json_format import dumps
+from raftbook.server.formats.bodies import read_body
 from raftbook.server.formats.media_types import JSON
+from raftbook.server.formats.problems import STALE_HEADER
 from raftbook.vocabulary.types import Role
 
 _USED_WEIGHT: Final = "X-MBX-USED-WEIGHT-1M"
@@ -42,8 +42,8 @@ class HttpApi:
         """For metrics and logs, which know a request by its route."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        headers = {_USED_WEIGHT: str(self._backend.weights.add(address_of(scope)))}
-        if (stale_since := self._backend.service.stale_since) is not None:
+        headers = {_USED_WEIGHT: str(self._backend.weights.add(caller_of(scope).address))}
+        if (stale_since := self._backend.reads.stale_since) is not None:
             headers[STALE_HEADER] = str(stale_since)
         try:
             response = Response(await self._answer(scope, receive, headers), media_type=JSON, headers=headers)
@@ -61,15 +61,16 @@ class HttpApi:
         scope["route"] = self.routes[place]
         body = b""
         if any(name in _OF_BODIES for name, _ in scope["headers"]):
-            body = await read_body(Request(scope, receive), self._backend.service.config.limits.max_body_bytes)
+            body = await read_body(Request(scope, receive), self._backend.desk.limits.max_body_bytes)
         query = scope["query_string"]
         given = fields_of(body) | fields_of(query)
-        signer = None
+        caller, signer = caller_of(scope), None
         if request.role is not None:
             key = next((value.decode("latin-1") for name, value in scope["headers"] if name == _KEY), "")
             signed = signed_part(query) + signed_part(body)
-            signer = self._backend.keys.signer(key, signed, given.get("signature", ""), given, request.role)
-        answer = await self._backend.answer(request, given, scope, signer)
+            signer = self._backend.keys.signer(caller, key, signed, given.get("signature", ""), given, request.role)
+            keep_caller(scope, caller)
+        answer = await self._backend.answer(request, given, caller, signer)
         if signer is not None and request.role is Role.TRADE:
             headers[_ORDER_COUNT] = str(self._backend.order_counts.of(signer.account))
         return answer

@@ -12,10 +12,10 @@ from base64 import b64decode, urlsafe_b64encode
 from hashlib import sha256
 from typing import Final
 
-from raftbook.desk.access import AccessControl
+from raftbook.desk.caller import Caller
+from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.binance.calls import TIME, Signer, number
 from raftbook.doors.binance.errors import BAD_KEY, EARLY, LATE, MALFORMED, REFUSED_KEY, WRONG_SIGNATURE, BinanceError
-from raftbook.node.service import NodeService
 from raftbook.security.hmac_secrets import is_signed, secret_of
 from raftbook.security.signing import verify_bytes
 from raftbook.vocabulary.records import KeyRecord
@@ -32,15 +32,16 @@ _HMAC: Final = re.compile(r"[0-9A-Fa-f]{64}", re.ASCII)
 _ED25519: Final = re.compile(r"[A-Za-z0-9+/]{86}==", re.ASCII)
 
 
-class Keys:
+class Signatures:
     """The API keys of the cluster. If it requires none, the name of an account is its key."""
 
-    def __init__(self, service: NodeService, access: AccessControl) -> None:
-        self._service = service
-        self._access = access
+    def __init__(self, desk: NodeDesk) -> None:
+        self._desk = desk
 
-    def signer(self, key: str, signed: bytes, signature: str, given: dict[str, str], role: Role) -> Signer:
-        """Checks a request: its key, its time, and that `signature` is that of `signed`. About 100 µs.
+    def signer(
+        self, caller: Caller, key: str, signed: bytes, signature: str, given: dict[str, str], role: Role
+    ) -> Signer:
+        """Checks the key, the time, and that `signature` is that of `signed`; then signs the caller in. About 100 µs.
 
         Takes `timestamp`, `recvWindow`, `signature` and `apiKey` out of the parameters `given`.
         """
@@ -53,22 +54,22 @@ class Keys:
         # If no keys are required, the signature can be anything, so the parameters must tell two orders apart.
         proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
         order_id = urlsafe_b64encode(sha256(proof).digest())[:22].decode()
-        return self._admitted(record, key, not_after, order_id)
+        return _signed_in(caller, record, key, not_after, order_id)
 
-    def of_session(self, key: str, given: dict[str, str], role: Role) -> Signer:
+    def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role) -> Signer:
         """As `signer`, for a request without signature on a connection that has logged on with this key."""
         record = self._find(key, role)
-        return self._admitted(record, key, self._take_times(given), secrets.token_urlsafe(16))
+        return _signed_in(caller, record, key, self._take_times(given), secrets.token_urlsafe(16))
 
     def _find(self, key: str, role: Role) -> KeyRecord | None:
         """The record of the key. None if no keys are required."""
-        if not self._access.keys_required:
+        if self._desk.keys is None:
             if IDENTIFIER_PATTERN.fullmatch(key) is None:
                 raise BinanceError(BAD_KEY)
             return None
         if KEY_ID_PATTERN.fullmatch(key) is None:
             raise BinanceError(BAD_KEY)
-        record = self._service.state.exchange.api_keys.records.get(key)
+        record = self._desk.keys.find(key)
         if (
             record is None
             or record.revoked_at is not None
@@ -91,7 +92,7 @@ class Keys:
             timestamp: int = TIME.read(text)
         except ValueError:
             raise BinanceError(MALFORMED, "timestamp") from None
-        now = self._service.log_time_now
+        now = self._desk.reads.log_time_now
         if timestamp > now + MOST_AHEAD_NS:
             raise BinanceError(EARLY)
         if timestamp + window_ns < now:
@@ -100,7 +101,7 @@ class Keys:
 
     def _checked(self, record: KeyRecord, signed: bytes, signature: str) -> bytes:
         """The bytes of the signature, which is valid."""
-        master = self._access.hmac_master
+        master = self._desk.hmac_master
         if _HMAC.fullmatch(signature) is not None:
             if master is not None and is_signed(secret_of(master, record), signature, signed):
                 return bytes.fromhex(signature)
@@ -111,10 +112,11 @@ class Keys:
             raise BinanceError(WRONG_SIGNATURE)
         return raw
 
-    def _admitted(self, record: KeyRecord | None, key: str, not_after: int | None, order_id: str) -> Signer:
-        """Counts the request for its key. Its address has been counted."""
-        account = key if record is None else record.accounts[0]
-        return Signer(self._access.caller(record, ""), account, not_after, order_id)
+
+def _signed_in(caller: Caller, record: KeyRecord | None, key: str, not_after: int | None, order_id: str) -> Signer:
+    if record is not None:
+        caller.sign_in(record)
+    return Signer(caller, key if record is None else record.accounts[0], not_after, order_id)
 
 
 def _read_window(text: str | None) -> int:

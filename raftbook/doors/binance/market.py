@@ -35,7 +35,7 @@ async def ping(_: Call) -> Json:
 
 async def time(call: Call) -> Json:
     """The clock by which the node judges timestamps."""
-    return {"serverTime": call.service.log_time_now // MILLISECOND_NS}
+    return {"serverTime": call.reads.log_time_now // MILLISECOND_NS}
 
 
 async def system_status(_: Call) -> Json:
@@ -45,7 +45,7 @@ async def system_status(_: Call) -> Json:
 
 async def exchange_info(call: Call) -> Json:
     values = call.values
-    books, listed = call.service.state.exchange.books, named_instruments(call)
+    books, listed = call.reads.state.exchange.books, named_instruments(call)
     statuses = {one.symbol: books[one.symbol].status for one in listed}
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
@@ -58,8 +58,8 @@ async def exchange_info(call: Call) -> Json:
 
     return {
         "timezone": "UTC",
-        "serverTime": call.service.log_time_now // MILLISECOND_NS,
-        "rateLimits": shapes.rate_limits_to_json(call.service.config.address_requests_per_s),
+        "serverTime": call.reads.log_time_now // MILLISECOND_NS,
+        "rateLimits": shapes.rate_limits_to_json(call.reads.config.address_requests_per_s),
         "exchangeFilters": [],
         "symbols": Items(listed, write),
     }
@@ -72,12 +72,12 @@ def named_instruments(call: Call) -> list[Instrument]:
         if symbols is not None:
             raise BinanceError(BAD_COMBINATION)
         return [call.instrument()]
-    known = call.service.state.exchange.instruments
+    known = call.reads.state.exchange.instruments
     if symbols is None:
         return [instrument for instrument in known.values() if is_listed(instrument)]
     found = [known[symbol] for symbol in symbols if symbol in known and is_listed(known[symbol])]
     if len(found) != len(symbols):
-        raise no_such_symbol(call.service.stale_since)
+        raise no_such_symbol(call.reads.stale_since)
     return found
 
 
@@ -88,8 +88,8 @@ async def depth(call: Call) -> Json:
     """`lastUpdateId` is the sequence of the instrument, so it is the same on all nodes."""
     limit = call.values["limit"]
     instrument = call.instrument()
-    async with call.slices.reading(call.client, 2 * limit):
-        exchange = call.service.state.exchange
+    async with call.desk.reading(call.caller, 2 * limit):
+        exchange = call.reads.state.exchange
         bids, asks = exchange.depth(instrument.symbol, limit)
         sequence = exchange.books[instrument.symbol].sequence
 
@@ -120,7 +120,7 @@ def _of_each(
     """An object if one `symbol` is asked for, and else an array."""
 
     def of_one(instrument: Instrument) -> Json:
-        return write(instrument, call.service.state.exchange.books[instrument.symbol])
+        return write(instrument, call.reads.state.exchange.books[instrument.symbol])
 
     return Items(instruments, of_one) if call.values["symbol"] is None else of_one(instruments[0])
 
@@ -137,9 +137,9 @@ def _best_prices(instrument: Instrument, book: OrderBook) -> Json:
 
 async def day_tickers(call: Call) -> Json | Items:
     """The last 24 hours. `firstId` is among the latest 1,000 trades, even if there were more."""
-    now, instruments = call.service.log_time_now, named_instruments(call)
+    now, instruments = call.reads.log_time_now, named_instruments(call)
     question = FindDays(tuple(instrument.symbol for instrument in instruments), now)
-    days = (await call.service.history.ask(question, Days, timeout_s=TIMEOUT_S)).days
+    days = (await call.reads.history.ask(question, Days, timeout_s=TIMEOUT_S)).days
     is_full = call.values["type"] != "MINI"
 
     def write(instrument: Instrument, book: OrderBook) -> Json:
@@ -169,7 +169,7 @@ async def aggregate_trades(call: Call) -> Items:
 async def _trades(call: Call, write: Callable[[Trade, Instrument], Json]) -> Items:
     instrument, values = call.instrument(), call.values
     if all(values.get(name) is None for name in ("fromId", "startTime", "endTime")):
-        found = call.service.state.recent_trades(instrument.symbol, limit=values["limit"])
+        found = call.reads.state.recent_trades(instrument.symbol, limit=values["limit"])
     else:
         found = [decode_trade(answer.item) for answer in await find_trades(call, "trades")]
 
@@ -197,7 +197,7 @@ async def find_trades(
         to_time=MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS,
         newest_first=newest_first,
     )
-    found = (await call.service.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
+    found = (await call.reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
     return found[::-1] if newest_first else found
 
 
@@ -210,12 +210,12 @@ async def klines(call: Call) -> Items:
     interval, limit, from_time = CANDLE_INTERVALS.get(values["interval"]), values["limit"], values["startTime"]
     if interval is None:
         raise BinanceError(INVALID_INTERVAL)
-    now = call.service.log_time_now
+    now = call.reads.log_time_now
     last = now if values["endTime"] is None else min(now, values["endTime"])
 
     async def find(limit: int, to_time: int, from_time: int | None = None) -> list[Candle]:
         question = FindCandles(instrument.symbol, values["interval"], limit, to_time, from_time)
-        return (await call.service.history.ask(question, Candles, timeout_s=TIMEOUT_S)).candles
+        return (await call.reads.history.ask(question, Candles, timeout_s=TIMEOUT_S)).candles
 
     if from_time is None:
         first = interval.start_of(last - limit * interval.length)
@@ -255,10 +255,10 @@ async def average(call: Call) -> Json:
     """The average price of the last minutes, or the last price if nobody traded."""
     instrument = call.instrument()
     question = FindCandles(instrument.symbol, "1m", AVERAGE_MINUTES)
-    candles = (await call.service.history.ask(question, Candles, timeout_s=TIMEOUT_S)).candles
-    since = call.service.log_time_now - AVERAGE_MINUTES * MINUTE_NS
+    candles = (await call.reads.history.ask(question, Candles, timeout_s=TIMEOUT_S)).candles
+    since = call.reads.log_time_now - AVERAGE_MINUTES * MINUTE_NS
     recent = [candle for candle in candles if candle.start > since]
-    (last,) = call.service.state.recent_trades(instrument.symbol, limit=1) or (None,)
+    (last,) = call.reads.state.recent_trades(instrument.symbol, limit=1) or (None,)
     if recent:
         whole = reduce(joined, recent)
         price = average_price(whole.notional, whole.volume, instrument.price_decimals)

@@ -13,6 +13,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final
 
+from raftbook.desk.caller import Caller, Rules
+from raftbook.desk.reads import Reads
 from raftbook.doors.binance.backend import Backend
 from raftbook.doors.binance.calls import Call, is_listed
 from raftbook.doors.binance.market import day_tickers, every_candle, klines
@@ -24,7 +26,6 @@ from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json
 from raftbook.json_format.views import levels_to_json
 from raftbook.market_data.candles import CANDLE_INTERVALS, Candle, candle_of, joined
-from raftbook.node.service import NodeService
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
@@ -41,22 +42,22 @@ _AT_ONCE: Final = 64
 """How many tickers are written in one turn of the loop."""
 
 
-def stream_of(service: NodeService, name: str) -> Stream | None:
+def stream_of(reads: Reads, name: str) -> Stream | None:
     """The stream with this name, or None if there is none."""
     if _ALL_MINI_TICKERS.fullmatch(name):
-        return AllMiniTickers(service, name)
+        return AllMiniTickers(reads, name)
     small_symbol, _, kind = name.partition("@")
     symbol = small_symbol.upper()
-    instrument = service.state.exchange.instruments.get(symbol)
+    instrument = reads.state.exchange.instruments.get(symbol)
     if instrument is None or not is_listed(instrument) or small_symbol != symbol.lower():
         return None
     if kind in _KINDS:
-        return _KINDS[kind](service, name, symbol)
+        return _KINDS[kind](reads, name, symbol)
     depth = _DEPTH.fullmatch(kind)
     if depth is None:
         return None
     levels, interval_ms = depth.groups()
-    stream = PartialBook(service, name, symbol, int(levels)) if levels else BookUpdates(service, name, symbol)
+    stream = PartialBook(reads, name, symbol, int(levels)) if levels else BookUpdates(reads, name, symbol)
     stream.interval_s = int(interval_ms or 1000) / 1000
     return stream
 
@@ -68,9 +69,9 @@ class Stream(ABC):
     is_combined = False
     """Whether each event comes with the name of the stream."""
 
-    def __init__(self, service: NodeService, name: str, symbol: str = "") -> None:
+    def __init__(self, reads: Reads, name: str, symbol: str = "") -> None:
         self.symbol = symbol
-        self._service = service
+        self._reads = reads
         self._name = name
 
     @property
@@ -92,7 +93,7 @@ class Stream(ABC):
         raise AssertionError("a stream has messages after every position")
 
     def _event(self, kind: str) -> Json:
-        return {"e": kind, "E": self._service.log_time_now // MILLISECOND_NS, "s": self.symbol}
+        return {"e": kind, "E": self._reads.log_time_now // MILLISECOND_NS, "s": self.symbol}
 
 
 # --- Changes ----------------------------------------------------------------------------------------------------------
@@ -124,9 +125,9 @@ class AggregateTrades(Trades):
 class BookUpdates(Changes):
     """Levels that changed, as they are now. The head moves only if one did, so an event begins where the last ended."""
 
-    def __init__(self, service: NodeService, name: str, symbol: str) -> None:
-        super().__init__(service, name, symbol)
-        self._seen = self._head = service.feed.sequence(symbol)
+    def __init__(self, reads: Reads, name: str, symbol: str) -> None:
+        super().__init__(reads, name, symbol)
+        self._seen = self._head = reads.feed.sequence(symbol)
 
     def head(self, feed: Feed) -> int:
         sequence = feed.sequence(self.symbol)
@@ -157,8 +158,8 @@ class BookUpdates(Changes):
 class PartialBook(Stream):
     """The best levels, whenever they have changed. A position is the sequence at which they did."""
 
-    def __init__(self, service: NodeService, name: str, symbol: str, levels: int = 1) -> None:
-        super().__init__(service, name, symbol)
+    def __init__(self, reads: Reads, name: str, symbol: str, levels: int = 1) -> None:
+        super().__init__(reads, name, symbol)
         self._levels = levels
         self._seen = self._head = 0
         self._depth: tuple[list[tuple[int, int]], list[tuple[int, int]]] = [], []
@@ -286,11 +287,11 @@ class Klines(Timed):
     SETTLED_NS: Final = 2_000_000_000
     """So long after an interval, all its trades are known, unless a later entry shows it before."""
 
-    def __init__(self, service: NodeService, name: str, symbol: str) -> None:
-        super().__init__(service, name, symbol)
+    def __init__(self, reads: Reads, name: str, symbol: str) -> None:
+        super().__init__(reads, name, symbol)
         self._interval_name = name.rpartition("_")[2]
         self._interval = CANDLE_INTERVALS[self._interval_name]
-        self._start = self._interval.start_of(service.log_time_now)
+        self._start = self._interval.start_of(reads.log_time_now)
         """Of the first candle that has not been told as closed."""
         self._candles: list[Candle] = []
         """From there on, or else the last one before."""
@@ -298,7 +299,7 @@ class Klines(Timed):
         """Of the last trade in them."""
 
     async def refresh(self, backend: Backend) -> None:
-        exchange, now = self._service.state.exchange, self._service.log_time_now
+        exchange, now = self._reads.state.exchange, self._reads.log_time_now
         trades = exchange.books[self.symbol].trades[-TRADES_KEPT:] if self.symbol in exchange.books else []
         settled = max(exchange.time, now - self.SETTLED_NS)
         place = bisect_right(trades, self._last_id, key=trade_id_of)
@@ -335,7 +336,7 @@ class Klines(Timed):
             first = bisect_left(trades, candle.start, key=_time_of)
             last = bisect_left(trades, self._interval.end_of(candle.start), key=_time_of) - 1
             first_id, last_id = (trade_id_of(trades[place]) for place in (min(first, last), last))
-        instrument = self._service.state.exchange.instruments[self.symbol]
+        instrument = self._reads.state.exchange.instruments[self.symbol]
         fields = dict(zip("tohlcvTqnVQB", candle_to_json(candle, self._interval, instrument), strict=True))
         fields |= {"s": self.symbol, "i": self._interval_name, "f": first_id, "L": last_id, "x": is_closed}
         return {**self._event("kline"), "k": fields}
@@ -345,7 +346,7 @@ async def refresh(streams: Collection[Timed], backend: Backend) -> None:
     """Ask the history for what has happened. Raises NotReadyError if it does not know yet."""
     tickers = [stream for stream in streams if isinstance(stream, Ticker)]
     if tickers:
-        known = backend.service.state.exchange.instruments
+        known = backend.reads.state.exchange.instruments
         symbols = {stream.symbol for stream in tickers}
         listed = [one.symbol for one in known.values() if is_listed(one) and ("" in symbols or one.symbol in symbols)]
         found = await day_tickers(_call(backend, {"symbol": None, "symbols": listed, "type": None}))
@@ -354,7 +355,7 @@ async def refresh(streams: Collection[Timed], backend: Backend) -> None:
         for instrument in found.values:
             by_symbol[instrument.symbol] = found.write(instrument)
             if len(by_symbol) % _AT_ONCE == 0:
-                await backend.slices.turn()
+                await backend.desk.slices.turn()
         for ticker in tickers:
             ticker.take(by_symbol)
     for stream in streams:
@@ -364,7 +365,7 @@ async def refresh(streams: Collection[Timed], backend: Backend) -> None:
 
 def _call(backend: Backend, values: dict[str, object]) -> Call:
     """A request of the node itself."""
-    return Call(backend.service, backend.slices, "", values, backend.order_counts)
+    return Call(backend.desk, Caller(Rules(), ""), values, backend.order_counts)
 
 
 def _time_of(trade: bytes) -> int:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 from typing import Final, NamedTuple
 
-from raftbook.desk.submissions import submit
+from raftbook.desk.order_pasts import known_orders
 from raftbook.doors.binance import shapes
-from raftbook.doors.binance.account import fees_of, fills, find_order, is_named, known_orders
+from raftbook.doors.binance.account import fees_of, fills, find_order, is_named
 from raftbook.doors.binance.calls import TIMEOUT_S, Call
 from raftbook.doors.binance.errors import (
     MALFORMED,
@@ -154,9 +154,7 @@ async def amend(call: Call) -> Json:
 
 async def execute(call: Call, command: NewOrder | CancelOrder | CancelAll | ReplaceOrder) -> Execution:
     """Submits a command of the signer. Raises for what the exchange refuses."""
-    caller = call.known_signer.caller
-    caller.check_current()
-    (report,) = await submit(call.service, caller, [command], TIMEOUT_S)
+    (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
     execution = report.execution
     if execution is None:
         raise OutcomeUnknownError("the command was not executed in time, but it still may be")
@@ -205,7 +203,7 @@ async def _cancel(
     call: Call, order_id: int | None, client_order_id: str | None, name: str | None, instrument: Instrument
 ) -> Json:
     """Cancels an order that has both ids, if both are given. `name` is that of the cancel."""
-    signer, exchange = call.known_signer, call.service.state.exchange
+    signer, exchange = call.known_signer, call.reads.state.exchange
     if order_id is None:
         known = exchange.order_by_client_id(signer.account, client_order_id or "")
     else:
@@ -238,7 +236,7 @@ async def _placed(call: Call, execution: Execution, instrument: Instrument) -> J
     last = execution.events[-1]
     if isinstance(last, OrderEvent) and last.duplicate:
         # A copy of an earlier request: the answer has the order as it stands.
-        (known,) = await known_orders(call, [order])
+        (known,) = await known_orders(call.reads, [order])
         reason, time = known.reason, known.accepted_at // MILLISECOND_NS
         trades = await fills(call, order, instrument)
     else:

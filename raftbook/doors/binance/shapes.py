@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftbook.config.cluster import Config
+from raftbook.desk.order_pasts import KnownOrder
 from raftbook.engine.state.listing import Fees
 from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json, decimal_text
@@ -181,15 +182,6 @@ def _filters(instrument: Instrument) -> list[Json]:
 
 
 # --- Orders -----------------------------------------------------------------------------------------------------------
-
-
-class KnownOrder(NamedTuple):
-    """An order, with what only the history knows: when it was accepted and changed, and why it was canceled."""
-
-    order: OrderState
-    accepted_at: int
-    changed_at: int
-    reason: str | None = None
 
 
 def order_type(order: OrderState) -> str:

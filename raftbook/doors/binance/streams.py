@@ -11,20 +11,18 @@ from weakref import WeakSet
 import msgspec
 from msgspec import Raw, ValidationError
 from starlette.types import Scope
-from starlette.websockets import WebSocket
 
-from raftbook.desk.access import address_of
-from raftbook.desk.entry import unexpected
-from raftbook.desk.feeds.outlet import FrameSocket
+from raftbook.desk.desk import Wish
 from raftbook.doors.binance.backend import Backend
 from raftbook.doors.binance.errors import BinanceError, Fault, fault_of
 from raftbook.doors.binance.market_streams import NOTHING, Changes, Timed, refresh, stream_of
 from raftbook.doors.binance.shapes import MILLISECOND_NS
 from raftbook.doors.binance.websocket import Message, MessageId, MessageSession
-from raftbook.doors.v1.stream.session import StreamServer
 from raftbook.errors import NotReadyError
 from raftbook.json_format import Json
+from raftbook.server.conversation import TRY_AGAIN_LATER, Socket
 from raftbook.server.formats.frames import Encoding
+from raftbook.server.formats.problems import unexpected
 
 _RAW: Final = "/ws/"
 _COMBINED: Final = "/stream/"
@@ -35,7 +33,6 @@ MOST_STREAMS: Final = 1_024
 """Of one connection."""
 TICK_S: Final = 1.0
 JOIN_S: Final = 5.0
-TRY_AGAIN_LATER: Final = 1013
 _PROPERTY: Final = "combined"
 _AT_ONCE: Final = 32
 """How many subscriptions are made in one turn of the loop."""
@@ -59,15 +56,12 @@ _values_in: Final = msgspec.json.Decoder(list[object]).decode
 _T = TypeVar("_T")
 
 
-class Streams(StreamServer):
+class Streams:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._timed: WeakSet[Timed] = WeakSet()
         """Those that somebody reads: `Delivery` drops a stream with its last reader."""
         self._ticking: asyncio.Task[None] | None = None
-
-    async def serve(self, websocket: WebSocket) -> None:
-        await self._converse(websocket, lambda socket: _Session(self, self._backend, socket, websocket.scope))
 
     def refresh(self, stream: Timed) -> None:
         """Refresh it each second for as long as somebody reads it."""
@@ -83,54 +77,50 @@ class Streams(StreamServer):
                 pass  # The history is catching up.
             except Exception as error:  # noqa: BLE001 (the next second may do better)
                 unexpected(error)
-            self._backend.delivery.changed()
+            self._backend.desk.delivery.changed()
             del streams
             await asyncio.sleep(TICK_S)
         self._ticking = None
 
 
-class _Session(MessageSession):
-    def __init__(self, streams: Streams, backend: Backend, socket: FrameSocket, scope: Scope) -> None:
-        super().__init__(socket, backend.service.config.limits)
+class StreamSession(MessageSession):
+    def __init__(self, streams: Streams, backend: Backend, scope: Scope, socket: Socket) -> None:
+        super().__init__(backend, scope, socket)
         self._streams = streams
-        self._backend = backend
-        self._scope = scope
         self._is_combined = f"{scope['path']}/".startswith(_COMBINED)
+        if self._is_combined:
+            names = "/".join(parse_qs(scope["query_string"].decode("latin-1")).get("streams", ()))
+        else:
+            names = scope["path"].removeprefix(_RAW)
+        socket.hold(self._begin(names.split("/")[:MOST_STREAMS]))
 
-    async def run(self, websocket: WebSocket) -> None:
+    async def _begin(self, names: list[str]) -> None:
         try:
             # A node that has just started does not know the instruments yet.
-            await self._backend.service.wait_joined(timeout_s=JOIN_S)
+            await self._backend.reads.wait_joined(timeout_s=JOIN_S)
         except NotReadyError:
             self._socket.end(TRY_AGAIN_LATER, "this node has just started; try again, or use another node")
-            return
-        if self._is_combined:
-            names = "/".join(parse_qs(self._scope["query_string"].decode("latin-1")).get("streams", ()))
         else:
-            names = self._scope["path"].removeprefix(_RAW)
-        await self._subscribe(dict.fromkeys(names.split("/")[:MOST_STREAMS], NOTHING))
-        await super().run(websocket)
+            await self._subscribe(dict.fromkeys(names, NOTHING))
 
-    async def end(self) -> None:
-        await super().end()
+    async def closed(self) -> None:
         for name in self._names:
             self._unsubscribe(name)
-        self._backend.delivery.closed(self._connection)
-        self._backend.stale_notices.closed(self._connection)
+        await super().closed()
 
     # Requests.
 
-    async def _take(self, data: bytes, _: Encoding) -> None:
+    def _take(self, data: bytes, _: Encoding, /) -> None:
         message = self._read(data)
         if message is None:
             return
         try:
-            self._backend.access.count(self._scope)
-            await self._carry_out(message)
+            self._admit()
+            self._carry_out(message)
         except Exception as error:  # noqa: BLE001 (told by `_refuse`)
             self._refuse(message.id, error)
 
-    async def _carry_out(self, message: Message) -> None:
+    def _carry_out(self, message: Message) -> None:
         """The answer to a subscription comes before its first event."""
         match message.method:
             case "SUBSCRIBE":
@@ -138,7 +128,7 @@ class _Session(MessageSession):
                 if len({*self._names, *names}) > MOST_STREAMS:
                     raise BinanceError(_TOO_MANY)
                 self._answer(message.id, None)
-                await self._subscribe(dict.fromkeys(names, NOTHING))
+                self._socket.hold(self._subscribe(dict.fromkeys(names, NOTHING)))
             case "UNSUBSCRIBE":
                 for name in _read(_names_in, message.params):
                     self._unsubscribe(name)
@@ -158,70 +148,62 @@ class _Session(MessageSession):
                 positions = {name: self._unsubscribe(name) for name in self._names}
                 self._is_combined = values[1]
                 self._answer(message.id, None)
-                await self._subscribe(positions)
+                self._socket.hold(self._subscribe(positions))
             case _:
                 raise BinanceError(_UNKNOWN_METHOD)
 
     def _answer(self, message_id: MessageId, result: object) -> None:
-        self._connection.say({"result": result, "id": message_id})
+        self._outlet.say({"result": result, "id": message_id})
 
     def _refuse(self, message_id: MessageId, error: Exception) -> None:
         """Binance documents `code` and `msg` beside the id. Its clients look for them in `error`."""
         fault = fault_of(error).to_json()
-        self._connection.say({**fault, "error": fault, "id": message_id})
+        self._outlet.say({**fault, "error": fault, "id": message_id})
 
     def _refuse_malformed(self, error: Exception) -> None:
         self._refuse(None, BinanceError(_NO_METHOD if isinstance(error, ValidationError) else _NO_JSON))
 
     def _farewell(self) -> Json:
-        event = {"e": "serverShutdown", "E": self._backend.service.log_time_now // MILLISECOND_NS}
+        event = {"e": "serverShutdown", "E": self._backend.reads.log_time_now // MILLISECOND_NS}
         return {"stream": "!serverShutdown", "data": event} if self._is_combined else event
 
     # Subscriptions.
 
     @property
     def _names(self) -> list[str]:
-        return [name for (name,) in self._connection.subscriptions]
+        return [name for (name,) in self._visit.subscriptions]
 
     async def _subscribe(self, positions: Mapping[str, int]) -> None:
         """To the streams with these names, from these positions on. Unknown names are ignored.
 
         Each counts as a request.
         """
-        self._backend.access.of_addresses.charge(address_of(self._scope), len(positions))
+        self._visit.caller.count_more(len(positions))
         for number, (name, position) in enumerate(positions.items(), 1):
             self._subscribe_to(name, position)
             if number % _AT_ONCE == 0:
                 await asyncio.sleep(0)
 
     def _subscribe_to(self, name: str, position: int) -> None:
-        service, subscriptions = self._backend.service, self._connection.subscriptions
-        stream = stream_of(service, name)
+        reads, subscriptions = self._backend.reads, self._visit.subscriptions
+        stream = stream_of(reads, name)
         if stream is None or (name,) in subscriptions:
             return
         stream.is_combined = self._is_combined
         if isinstance(stream, Changes):
             if position == NOTHING:
-                position = service.feed.sequence(stream.symbol)
+                position = reads.feed.sequence(stream.symbol)
         elif isinstance(stream, Timed):
             self._streams.refresh(stream)
-        self._backend.stale_notices.subscribing(self._connection)
-        subscriptions[name,] = self._backend.delivery.subscribe(
-            self._connection,
-            stream,
-            Encoding.JSON,
-            position,
-            stream.interval_s,
-            # The reader may have been told more than the stream tells: events that changed nothing of it.
-            lambda _: None,
-        )
+        # It cannot fail. The reader may have been told more than the stream tells: events that changed nothing of it.
+        self._visit.follow((name,), stream, Wish(Encoding.JSON, position, stream.interval_s, lambda _: None))
 
     def _unsubscribe(self, name: str) -> int:
         """Returns the position from which the reader can go on."""
-        subscription = self._connection.subscriptions.pop((name,), None)
+        subscription = self._visit.subscriptions.get((name,))
         if subscription is None:
             return NOTHING
-        self._backend.delivery.unsubscribe(subscription)
+        self._visit.unsubscribe((name,))
         return subscription.position if isinstance(subscription.group.channel, Changes) else NOTHING
 
 

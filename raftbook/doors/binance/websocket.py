@@ -7,8 +7,15 @@ from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta, Raw, Struct
+from starlette.types import Scope
 
-from raftbook.doors.v1.stream.session import Session
+from raftbook.desk.caller import Caller
+from raftbook.desk.desk import Client
+from raftbook.desk.node_desk import NodeVisit
+from raftbook.doors.binance.backend import Backend
+from raftbook.doors.callers import caller_of
+from raftbook.doors.session import Session
+from raftbook.server.conversation import Socket
 
 MessageId = Annotated[str, Meta(max_length=64)] | int | None
 
@@ -25,7 +32,18 @@ _decode: Final = msgspec.json.Decoder(Message).decode
 
 
 class MessageSession(Session):
-    """One connection, on which every message is a request."""
+    """One connection, on which every message is a request. Clients of this API know no message about stale prices."""
+
+    _visit: NodeVisit
+
+    def __init__(self, backend: Backend, scope: Scope, socket: Socket) -> None:
+        super().__init__(backend.desk, socket)
+        self._backend = backend
+        self._visit = backend.desk.visit(caller_of(scope), Client(self._outlet))
+
+    def _admit(self) -> Caller:
+        """Each message is a request of its own, which may have a key of its own."""
+        return self._backend.desk.admit(self._visit.caller.address)
 
     @abstractmethod
     def _refuse_malformed(self, error: Exception) -> None:

@@ -6,17 +6,17 @@ A connection can log on with a key, so that later requests need none, and subscr
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
 import msgspec
 from msgspec import Raw
 from starlette.types import Scope
-from starlette.websockets import WebSocket
 
-from raftbook.desk.access import address_of
-from raftbook.desk.feeds.outlet import FELL_BEHIND, FrameSocket
+from raftbook.desk.caller import Caller
+from raftbook.desk.desk import Wish
+from raftbook.desk.feeds.outlet import FELL_BEHIND
 from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.backend import Backend
 from raftbook.doors.binance.calls import FLAG, NUMBER, Request, Signer
@@ -24,9 +24,9 @@ from raftbook.doors.binance.errors import MALFORMED, UNREAD, UNSUPPORTED, Binanc
 from raftbook.doors.binance.requests import REQUESTS
 from raftbook.doors.binance.shapes import MILLISECOND_NS, rate_limits_to_json
 from raftbook.doors.binance.websocket import Message, MessageId, MessageSession
-from raftbook.doors.v1.stream.session import StreamServer
 from raftbook.errors import BusyError, ProblemError
 from raftbook.json_format import Json
+from raftbook.server.conversation import Socket
 from raftbook.server.formats.frames import Encoding
 from raftbook.vocabulary.types import Role
 
@@ -37,14 +37,6 @@ _values_of: Final = msgspec.json.Decoder(dict[str, Raw] | None).decode
 _text_of: Final = msgspec.json.Decoder(str).decode
 
 
-class WsApi(StreamServer):
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
-    async def serve(self, websocket: WebSocket) -> None:
-        await self._converse(websocket, lambda socket: _Session(self._backend, socket, websocket.scope))
-
-
 class _Listening(NamedTuple):
     """A subscription to the events of an account. With `is_by_logon`, it ends when the client logs out."""
 
@@ -53,11 +45,9 @@ class _Listening(NamedTuple):
     is_by_logon: bool
 
 
-class _Session(MessageSession):
-    def __init__(self, backend: Backend, socket: FrameSocket, scope: Scope) -> None:
-        super().__init__(socket, backend.service.config.limits)
-        self._backend = backend
-        self._scope = scope
+class ApiSession(MessageSession):
+    def __init__(self, backend: Backend, scope: Scope, socket: Socket) -> None:
+        super().__init__(backend, scope, socket)
         self._shows_limits = b"returnRateLimits=false" not in scope["query_string"]
         self._connected_since = self._time
         self._key: str | None = None
@@ -66,40 +56,30 @@ class _Session(MessageSession):
         self._listening: dict[int, _Listening] = {}
         self._subscription_count = 0
         self._answering: set[asyncio.Task[None]] = set()
-        socket.is_busy = lambda: bool(self._answering)
-        socket.take_texts = self._take_texts
-        backend.access.watch(self)
+        if backend.desk.keys is not None:
+            backend.desk.keys.watch(self)
 
     @property
     def _time(self) -> int:
         """In ms."""
-        return self._backend.service.log_time_now // MILLISECOND_NS
+        return self._backend.reads.log_time_now // MILLISECOND_NS
 
-    async def end(self) -> None:
-        await super().end()
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._answering)
+
+    async def closed(self) -> None:
         self._listening.clear()
-        self._backend.delivery.closed(self._connection)
-        self._backend.stale_notices.closed(self._connection)
+        await super().closed()
 
     # Requests.
 
-    def _take_texts(self, texts: Sequence[bytes]) -> int:
-        """Most messages come this way, which is the shorter one."""
-        if self._is_taking:  # An earlier message is still waiting.
-            return 0
-        for text in texts:
-            self._take_at_once(text)
-        return len(texts)
-
-    async def _take(self, data: bytes, _: Encoding) -> None:
-        self._take_at_once(data)
-
-    def _take_at_once(self, data: bytes) -> None:
+    def _take(self, data: bytes, _: Encoding, /) -> None:
         """Requests begin in their order, and none waits for the answer to another."""
         message = self._read(data)
         if message is None:
             return
-        if len(self._answering) >= self._limits.max_outstanding_per_connection:
+        if len(self._answering) >= self._backend.desk.limits.max_outstanding_per_connection:
             self._refuse(message.id, BusyError("too many requests of this connection have no answer yet"))
             return
         task = asyncio.create_task(self._answer(message))
@@ -109,38 +89,38 @@ class _Session(MessageSession):
     async def _answer(self, message: Message) -> None:
         message_id, method, shows_limits = message.id, message.method.removeprefix("v3/"), None
         try:
-            self._backend.access.count(self._scope)
+            caller = self._admit()
             given = texts_of(message.params)
             del message  # It may be long, and the answer may take seconds.
             shows_limits = _shows_limits(given)
-            result = await self._carry_out(method, given)
+            result = await self._carry_out(caller, method, given)
         except Exception as error:  # noqa: BLE001 (told by `_refuse`)
             self._refuse(message_id, error, shows_limits)
         else:
             self._say({"id": message_id, "status": 200, "result": result}, shows_limits)
 
-    async def _carry_out(self, method: str, given: dict[str, str]) -> object:
+    async def _carry_out(self, caller: Caller, method: str, given: dict[str, str]) -> object:
         request, own = _REQUESTS.get(method), _OWN_REQUESTS.get(method)
         known = request or own
         if known is None:
             raise BinanceError(UNSUPPORTED)
-        signer = None if known.role is None else self._signer(given, known.role)
+        signer = None if known.role is None else self._signer(caller, given, known.role)
         for name in ("apiKey", "returnRateLimits"):  # Public requests need no key, and ignore it.
             given.pop(name, None)
         if request is not None:
-            return Raw(await self._backend.answer(request, given, self._scope, signer))
+            return Raw(await self._backend.answer(request, given, caller, signer))
         assert own is not None
         if not given.keys() <= {own.parameter}:
             raise BinanceError(UNREAD)
         return await own.handle(self, signer, given.get(own.parameter))
 
-    def _signer(self, given: dict[str, str], role: Role) -> Signer:
+    def _signer(self, caller: Caller, given: dict[str, str], role: Role) -> Signer:
         """Who has signed the request, or has logged on."""
         keys, key, signature = self._backend.keys, given.get("apiKey"), given.get("signature")
         if self._key is not None and signature is None and key in (None, self._key):
-            return keys.of_session(self._key, given, role)
+            return keys.of_session(caller, self._key, given, role)
         signed = "&".join(f"{name}={value}" for name, value in sorted(given.items()) if name != "signature")
-        return keys.signer(key or "", signed.encode(), signature or "", given, role)
+        return keys.signer(caller, key or "", signed.encode(), signature or "", given, role)
 
     def _refuse(self, message_id: MessageId, error: Exception, shows_limits: bool | None = None) -> None:
         fault = fault_of(error)
@@ -151,12 +131,10 @@ class _Session(MessageSession):
 
         The answers of one turn of the loop are written at once.
         """
-        count = self._backend.weights.add(address_of(self._scope))
+        count = self._backend.weights.add(self._visit.caller.address)
         if self._shows_limits if shows_limits is None else shows_limits:
             answer["rateLimits"] = rate_limits_to_json(self._backend.address_requests_per_s, count)
-        connection = self._connection
-        if connection.queue(Encoding.JSON.frame(answer)):
-            asyncio.get_running_loop().call_soon(connection.flush)
+        self._outlet.say_soon(answer, Encoding.JSON)
 
     def _refuse_malformed(self, _: Exception) -> None:
         self._refuse(None, BinanceError(MALFORMED, "method"))
@@ -197,12 +175,11 @@ class _Session(MessageSession):
     async def subscribe(self, signer: Signer | None, _: str | None, *, is_by_logon: bool = False) -> Json:
         """An account has one subscription. Its first event comes after this answer."""
         assert signer is not None
-        service, socket = self._backend.service, self._socket
+        reads, socket = self._backend.reads, self._socket
         for subscription_id, known in self._listening.items():
             if known.events.account == signer.account:
                 return {"subscriptionId": subscription_id}
-        if len(self._listening) >= self._limits.max_subscriptions_per_connection:
-            raise ProblemError(429, "too_many_subscriptions", "open another connection for more subscriptions")
+        self._visit.check_room(len(self._listening))
 
         def start_again(*_: object) -> None:
             """The client has missed something."""
@@ -210,17 +187,14 @@ class _Session(MessageSession):
 
         subscription_id = self._subscription_count
         self._subscription_count += 1
-        events = AccountEvents(signer.account, subscription_id, service.feed, start_again)
+        events = AccountEvents(signer.account, subscription_id, reads.feed, start_again)
         self._listening[subscription_id] = _Listening(events, signer, is_by_logon)
-        await events.find_acceptances(service)
+        await events.find_acceptances(reads)
 
         def begin() -> None:
             if subscription_id not in self._listening or not socket.is_open:
                 return  # It has ended meanwhile.
-            self._backend.stale_notices.subscribing(self._connection)
-            self._connection.subscriptions[events.key] = self._backend.delivery.subscribe(
-                self._connection, events, Encoding.JSON, events.first_index, 0.0, start_again
-            )
+            self._visit.follow(events.key, events, Wish(Encoding.JSON, events.first_index, 0.0, start_again))
 
         asyncio.get_running_loop().call_soon(begin)  # When the answer is written.
         return {"subscriptionId": subscription_id}
@@ -239,10 +213,8 @@ class _Session(MessageSession):
         listening = self._listening.pop(subscription_id, None)
         if listening is None:
             return
-        subscription = self._connection.subscriptions.pop(listening.events.key, None)
-        if subscription is not None:
-            self._backend.delivery.unsubscribe(subscription)
-        self._connection.say(listening.events.terminated(self._backend.service.log_time_now))
+        self._visit.unsubscribe(listening.events.key)
+        self._outlet.say(listening.events.terminated(self._backend.reads.log_time_now))
 
     def end_if_revoked(self) -> None:
         for subscription_id, listening in [*self._listening.items()]:
@@ -255,19 +227,19 @@ class _Session(MessageSession):
 class _OwnRequest(NamedTuple):
     """One that is about the connection. `parameter` is the name of the only one that it has, if any."""
 
-    handle: Callable[[_Session, Signer | None, str | None], Awaitable[object]]
+    handle: Callable[[ApiSession, Signer | None, str | None], Awaitable[object]]
     role: Role | None = None
     parameter: str = ""
 
 
 _OWN_REQUESTS: Final[Mapping[str, _OwnRequest]] = {
-    "session.logon": _OwnRequest(_Session.log_on, Role.READ),
-    "session.status": _OwnRequest(_Session.status),
-    "session.logout": _OwnRequest(_Session.log_out),
-    "session.subscriptions": _OwnRequest(_Session.subscriptions),
-    "userDataStream.subscribe": _OwnRequest(partial(_Session.subscribe, is_by_logon=True), Role.READ),
-    "userDataStream.subscribe.signature": _OwnRequest(_Session.subscribe, Role.READ),
-    "userDataStream.unsubscribe": _OwnRequest(_Session.unsubscribe, parameter="subscriptionId"),
+    "session.logon": _OwnRequest(ApiSession.log_on, Role.READ),
+    "session.status": _OwnRequest(ApiSession.status),
+    "session.logout": _OwnRequest(ApiSession.log_out),
+    "session.subscriptions": _OwnRequest(ApiSession.subscriptions),
+    "userDataStream.subscribe": _OwnRequest(partial(ApiSession.subscribe, is_by_logon=True), Role.READ),
+    "userDataStream.subscribe.signature": _OwnRequest(ApiSession.subscribe, Role.READ),
+    "userDataStream.unsubscribe": _OwnRequest(ApiSession.unsubscribe, parameter="subscriptionId"),
 }
 
 

@@ -1,4 +1,4 @@
-"""The Starlette application: its routes, and the answers to errors.
+"""The routes of /v1, and the answers to errors.
 
 Handlers raise errors. An error of the request or of the cluster becomes a problem that explains it. An unexpected error
 becomes a 500 problem without details.
@@ -7,164 +7,87 @@ becomes a 500 problem without details.
 from __future__ import annotations
 
 import difflib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Final
-from urllib.parse import quote
 
+from prometheus_client.core import Metric
 from starlette.applications import Starlette
-from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.routing import Route, WebSocketRoute
-from starlette.types import Scope
+from starlette.routing import Route
+from starlette.types import ASGIApp, Scope
 
-from raftbook.config.cluster import SecurityConfig
-from raftbook.desk.access import AccessControl
-from raftbook.desk.entry import PATH as STREAM_PATH
-from raftbook.desk.feeds.staleness import STALE_HEADER, is_market_read
+from raftbook.desk.desk import Desk
+from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.v1.http.accounts import AccountHandlers
 from raftbook.doors.v1.http.cluster import ClusterHandlers
 from raftbook.doors.v1.http.commands import command_routes
-from raftbook.doors.v1.http.endpoint import routes_of
+from raftbook.doors.v1.http.endpoint import EndpointRoute, routes_of
 from raftbook.doors.v1.http.history import HistoryHandlers
 from raftbook.doors.v1.http.market import MarketHandlers
-from raftbook.doors.v1.http.metrics import MetricsHandlers, RequestCounts, ServerFigures, stream_metrics
+from raftbook.doors.v1.http.metrics import MetricsHandlers, feed_metrics, stream_connections
+from raftbook.doors.v1.http.node_headers import with_node_headers
 from raftbook.doors.v1.http.openapi import OpenApiHandlers
 from raftbook.doors.v1.http.order_reads import OrderReadHandlers
 from raftbook.doors.v1.page import page_routes
-from raftbook.doors.v1.stream.node_session import Stream
-from raftbook.doors.v1.stream.session import StreamServer
-from raftbook.errors import NotReadyError, ProblemError, RaftbookError
+from raftbook.doors.v1.shards.endpoints import ShardHandlers
+from raftbook.doors.v1.stream.session import Stream
+from raftbook.errors import ProblemError, RaftbookError
 from raftbook.node.service import NodeService
-from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
+from raftbook.security.signing import LOG_TIME_HEADER
+from raftbook.server.entrance import Door
 from raftbook.server.formats.problems import problem_of, problem_response
-from raftbook.server.formats.slices import Slices
-from raftbook.server.middleware import AnswerHeaders, Checked, ForwardedClients, UnexpectedErrors
-from raftbook.server.origins import AllowedOrigins, OnlyOwnPages
-from raftbook.server.request_log import RequestLog
+from raftbook.server.middleware import AnswerHeaders, UnexpectedErrors
+from raftbook.sharding.desk import ShardDesk
 
-_ABOUT_THE_NODE: Final = ("/healthz", "/readyz", "/v1/node")
+OPEN_PATHS: Final = ("/", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
+"""Routes without a declaration: the page and the documentation need no key, and the stream asks for one itself."""
+
+Metrics = Callable[[], Iterable[Metric]]
 
 
-def make_app(service: NodeService, *, server: Callable[[], ServerFigures] = ServerFigures) -> Starlette:
-    """The node's HTTP interface as an ASGI application. It runs in the loop of `service`.
-
-    `server` returns the figures of the server that runs the application.
-    """
-    config = service.config
-
-    def api_addresses() -> Sequence[str]:
-        return service.nodes.api_addresses
-
-    own_address = config.node(service.status().node_id).api_address
-    access = AccessControl(service)
-    stream = Stream(service, access)
-    requests = RequestCounts()
+def door_of_node(desk: NodeDesk, service: NodeService, *sources: Metrics) -> Door:
+    """`sources` have further metrics of the process."""
+    stream = Stream(desk)
     metrics = MetricsHandlers(
-        service.collect_metrics, requests.collect, lambda: server().collect(), lambda: stream_metrics(stream)
+        service.collect_metrics,
+        *sources,
+        lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
     )
-    kinds = (OrderReadHandlers, MarketHandlers, AccountHandlers, HistoryHandlers, ClusterHandlers)
-    endpoints = [*command_routes(service), *routes_of(*(kind(service) for kind in kinds), metrics)]
-    endpoints += routes_of(OpenApiHandlers(endpoints, config))
-    routes: list[Route] = [*endpoints, *stream.http_routes(), *page_routes(api_addresses)]
-    access.guard(routes)
-    cluster = quote(config.cluster.name)
-
-    def name_node(_: Scope) -> dict[str, str]:
-        """The node and its start, which clients include in signatures, and the cluster."""
-        headers = {NODE_HEADER: service.origin, CLUSTER_HEADER: cluster}
-        if (cluster_id := service.cluster_id) is not None:
-            headers[CLUSTER_ID_HEADER] = cluster_id
-        return headers
-
-    def tell_state(scope: Scope) -> dict[str, str]:
-        headers = {LOG_TIME_HEADER: str(service.log_time_now)}
-        if is_market_read(scope) and (since := service.stale_since) is not None:
-            headers[STALE_HEADER] = str(since)
-        return headers
-
-    def check_cluster(scope: Scope) -> None:
-        """A client may try an old address again, where another cluster runs now."""
-        headers = Headers(scope=scope)
-        expected = headers.get(CLUSTER_HEADER)
-        if expected not in (None, cluster):
-            detail = (
-                f"this node belongs to cluster {cluster}, and the request is for cluster {expected}; nothing was done; "
-                "check the address"
-            )
-            raise ProblemError(421, "wrong_cluster", detail)
-        if (expected_id := headers.get(CLUSTER_ID_HEADER)) is not None:
-            _check_cluster_id(service, expected_id, scope["path"])
-
-    outside = [
-        Middleware(AnswerHeaders, name_node),
-        Middleware(Checked, check_cluster),
-        Middleware(AnswerHeaders, tell_state),
-    ]
-    origins = AllowedOrigins(api_addresses, own_address, config.security.allowed_origins)
-    app = assemble(routes, stream, requests, config.security, outside, origins, access.count)
-    app.state.stream, app.state.access, app.state.origins, app.state.requests = stream, access, origins, requests
-    return app
+    readers = [kind(desk) for kind in (OrderReadHandlers, MarketHandlers, AccountHandlers, HistoryHandlers)]
+    endpoints = [*command_routes(desk), *routes_of(*readers, ClusterHandlers(desk, service), metrics)]
+    endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
+    routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]
+    return door_with(routes, desk, partial(with_node_headers, service))
 
 
-def _check_cluster_id(service: NodeService, expected_id: str, path: str) -> None:
-    """A node that knows no id may belong to any cluster. So it answers only health and status requests."""
-    cluster_id, expected_id = service.cluster_id, expected_id[:64]
-    if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):
-        return
-    if cluster_id is None:
-        detail = (
-            f"the request is for the cluster with the id {expected_id}, and this node does not know the id of its "
-            "cluster yet; nothing was done; use another node"
-        )
-        raise problem_of(NotReadyError(detail))
-    is_successor = expected_id in service.earlier_cluster_ids
-    if is_successor:
-        detail = (
-            f"this cluster has the id {cluster_id}, and was recovered or restored from the one that the request is for "
-            f"({expected_id}); nothing was done. It may lack the latest orders and trades: connect anew, and read your "
-            "orders and balances again"
-        )
-    else:
-        detail = (
-            f"this node belongs to the cluster with the id {cluster_id}, and the request is for {expected_id}, from "
-            "which it was not recovered or restored; nothing was done; check the address"
-        )
-    raise ProblemError(421, "wrong_cluster", detail, members={"cluster_id": cluster_id, "is_successor": is_successor})
+def door_of_gateway(desk: ShardDesk, *sources: Metrics) -> Door:
+    stream = Stream(desk)
+    metrics = MetricsHandlers(*sources, lambda: [stream_connections(stream.connections)])
+
+    def tell_log_time(_: Scope) -> dict[str, str]:
+        """The latest of all shards, so that no shard takes a command for late that was sent in time."""
+        return {LOG_TIME_HEADER: str(max(upstream.client.log_time_now for upstream in desk.shards.upstreams.values()))}
+
+    routes = [*ShardHandlers(desk.shards, desk.limits).routes(), *routes_of(metrics), stream.route]
+    return door_with(routes, desk, lambda app: AnswerHeaders(app, tell_log_time))
 
 
-def assemble(
-    routes: Sequence[Route],
-    stream: StreamServer,
-    requests: RequestCounts,
-    security: SecurityConfig,
-    outside: Sequence[Middleware],
-    origins: AllowedOrigins,
-    count: Callable[[Scope], None],
-) -> Starlette:
-    """An application that answers every error with a problem.
+def door_with(routes: Sequence[Route], desk: Desk, around: Callable[[ASGIApp], ASGIApp]) -> Door:
+    """A door that answers every error with a problem."""
+    for route in routes:
+        is_declared = isinstance(route, EndpointRoute)
+        assert is_declared or route.path in OPEN_PATHS, f"{route.path}: say who may use it, with @Endpoint(…, role=…)"
 
-    The middleware `outside` handles all requests and answers. `count` raises ProblemError if an address sends too many
-    requests. `routes` has those of `stream` for HTTP.
-    """
-    requests.expect(routes)
-
-    async def no_such_endpoint(request: Request, error: Exception) -> Response:
-        assert isinstance(error, HTTPException)
+    async def no_such_endpoint(request: Request, _: Exception) -> Response:
         return _routing_problem(routes, request.method, request.url.path)
 
     app = Starlette(
-        routes=[*routes, WebSocketRoute(STREAM_PATH, stream.serve)],
-        middleware=[
-            Middleware(ForwardedClients, security.trusted_proxies),
-            Middleware(RequestLog, requests),
-            *outside,
-            Middleware(UnexpectedErrors),
-            Middleware(OnlyOwnPages, origins),
-            Middleware(Checked, count),
-        ],
+        routes=routes,
+        middleware=[Middleware(UnexpectedErrors)],
         exception_handlers={
             RaftbookError: _answer_failure,
             HTTPException: no_such_endpoint,
@@ -172,8 +95,8 @@ def assemble(
         },
     )
     app.router.redirect_slashes = False
-    app.state.slices = Slices()
-    return app
+    app.state.desk = desk
+    return Door(("/",), app, routes, problem_response, around)
 
 
 async def _answer_failure(_: Request, error: Exception) -> Response:

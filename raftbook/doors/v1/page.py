@@ -17,8 +17,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from raftbook.doors.v1.reading.query import nearest
 from raftbook.errors import ProblemError
+from raftbook.near_names import nearest
 from raftbook.server.formats.media_types import weights_in
 
 _MEDIA_TYPES: Final[Mapping[str, str]] = {

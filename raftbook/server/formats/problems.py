@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
-from typing import Final
+from typing import Final, NoReturn
 
+import structlog
 from starlette.responses import Response
 
 from raftbook.errors import (
@@ -22,9 +23,11 @@ from raftbook.errors import (
     WrongSymbolError,
 )
 from raftbook.json_format import Json, dumps
-from raftbook.node.service import NodeService
+
+_log = structlog.get_logger()
 
 LOG_INDEX_HEADER: Final = "Raftbook-Log-Index"
+STALE_HEADER: Final = "Raftbook-Stale-Since"
 
 WWW_AUTHENTICATE: Final = 'Bearer realm="raftbook", Raftbook-Signature realm="raftbook"'
 """RFC 9110, section 11.6.1. A read key is sent as a bearer token, other keys sign (raftbook/security/signing.py)."""
@@ -85,15 +88,17 @@ def problem_of(error: RaftbookError) -> ProblemError:
     return ProblemError(status, error.code, str(error), members=members, retry_after_s=retry_after_s)
 
 
-def internal_error() -> ProblemError:
+def unexpected(error: BaseException, **where: object) -> ProblemError:
+    """Logs an unexpected exception. Returns the problem for the client, which has no details of it."""
+    _log.error("unexpected error", exc_info=error, **where)
     return ProblemError(500, "internal_error", "the node had an internal error; its log has the details")
-
-
-def check_not_draining(service: NodeService) -> None:
-    if service.draining:
-        raise draining_problem()
 
 
 def draining_problem() -> ProblemError:
     detail = "the node is shutting down and takes nothing new; use another node"
     return ProblemError(503, "draining", detail, retry_after_s=1.0)
+
+
+def malformed(field: str, detail: str, **members: object) -> NoReturn:
+    """Raises the 400 problem that names `field`."""
+    raise ProblemError(400, "malformed", f"{field}: {detail}", members={"field": field, **members})

@@ -13,7 +13,8 @@ from typing import Final
 import msgspec
 
 from cli.display.errors import ExitCode
-from raftbook.process.node import EXIT_DONE, EXIT_HALTED, EXIT_REFUSED
+from raftbook.process.node import EXIT_HALTED, EXIT_REFUSED
+from raftbook.process.running import EXIT_DONE
 
 KILLED: Final = -9
 TERMINATED: Final = -15

@@ -8,8 +8,8 @@ from typing import Final
 from msgspec import Raw
 from starlette.requests import Request
 
-from raftbook.desk.caller import caller_of
 from raftbook.desk.report_warnings import KnownAccounts
+from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
 from raftbook.doors.v1.reading.query import ACCOUNT, ASSET, Query, settle_read
 from raftbook.engine.exchange import Exchange
@@ -18,7 +18,7 @@ from raftbook.feed.accounts import accounts_with_money
 from raftbook.json_format import answers as documents
 from raftbook.json_format import decimal_text, record_to_json
 from raftbook.json_format.report_text import record_text
-from raftbook.server.formats.slices import SMALL_READING, Items, Slices
+from raftbook.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import FEE_DECIMALS
 
@@ -31,8 +31,8 @@ class AccountHandlers(Handlers):
     @read_endpoint("/v1/assets", list[documents.Asset], tag=_TAG)
     async def list_assets(self, _: Request, query: Query) -> Answer:
         """All assets, in the order in which they were added."""
-        log_index = await settle_read(self._service, query)
-        return Answer([_text(asset) for asset in self._service.state.exchange.assets.values()], log_index)
+        log_index = await settle_read(self._desk, query)
+        return Answer([_text(asset) for asset in self._reads.state.exchange.assets.values()], log_index)
 
     @read_endpoint("/v1/balances", list[documents.Balance], query=(ACCOUNT, ASSET), tag=_TAG)
     async def list_balances(self, request: Request, query: Query) -> Answer | Reading:
@@ -41,16 +41,15 @@ class AccountHandlers(Handlers):
         Without `account`, the answer has the balances of all accounts that the caller's key is for.
         """
         accounts, asset = caller_of(request.scope).accounts_for(query["account"]), query["asset"]
-        await settle_read(self._service, query)
+        await settle_read(self._desk, query)
         if accounts is not None:
-            state = self._service.state
+            state = self._reads.state
             return Answer(
                 [text for account in accounts for text in _texts(state.exchange, account, asset)], state.index
             )
 
         async def read() -> Answer:
-            slices: Slices = request.app.state.slices
-            index, texts = await balances_of_all(lambda: self._service.feed, asset, slices.turn)
+            index, texts = await balances_of_all(lambda: self._reads.feed, asset, self._desk.slices.turn)
             return Answer(Items(texts, lambda text: text), index)
 
         return Reading(SMALL_READING + 1, read)
@@ -60,8 +59,8 @@ class AccountHandlers(Handlers):
         """Returns what an account may do, and which fees it pays. An account needs no registration to exist."""
         account, caller = query["account"], caller_of(request.scope)
         caller.check_account(account)
-        log_index = await settle_read(self._service, query)
-        exchange = self._service.state.exchange
+        log_index = await settle_read(self._desk, query)
+        exchange = self._reads.state.exchange
         fees = [
             {
                 "symbol": symbol,

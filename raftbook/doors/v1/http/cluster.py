@@ -7,8 +7,8 @@ from typing import Final
 from msgspec.structs import asdict
 from starlette.requests import Request
 
-from raftbook.desk.access import AccessControl
-from raftbook.desk.caller import caller_of
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import answers, problem_codes
 from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
 from raftbook.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter, settle_read
@@ -16,8 +16,8 @@ from raftbook.errors import CertificateError, ProblemError
 from raftbook.json_format import answers as documents
 from raftbook.json_format import record_to_json
 from raftbook.maintenance.joining import Invitation, certificate_for, invitation
+from raftbook.node.service import NodeService
 from raftbook.security.hmac_secrets import secret_of
-from raftbook.server.formats.problems import check_not_draining
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.types import Role
 
@@ -39,6 +39,12 @@ _REQUEST: Final = Parameter(
 
 
 class ClusterHandlers(Handlers):
+    """These are about the node itself, so they alone look past its desk."""
+
+    def __init__(self, desk: NodeDesk, service: NodeService) -> None:
+        super().__init__(desk)
+        self._service = service
+
     @read_endpoint("/v1/cluster", answers.Cluster, tag=_TAG, is_for_joining=True)
     async def cluster(self, _: Request, query: Query) -> Answer:
         """The nodes of the cluster as this node sees them, the leader, and whether a majority answers.
@@ -46,7 +52,7 @@ class ClusterHandlers(Handlers):
         `lag` is how many committed entries a node still has to apply. If a node does not answer, its figures are the
         last ones known, and its `role` is null.
         """
-        log_index = await settle_read(self._service, query)
+        log_index = await settle_read(self._desk, query)
         peers = self._service.cluster()
         committed = max((peer.commit_index for peer in peers if peer.commit_index is not None), default=0)
         nodes = [
@@ -79,7 +85,7 @@ class ClusterHandlers(Handlers):
         digest of the whole state and its log index. The larger the state, the longer this takes.
         """
         digest_at = query["digest_at"]
-        log_index = await settle_read(self._service, query)
+        log_index = await settle_read(self._desk, query)
         state = self._service.state
         document = self._service.status()._asdict()
         document |= {"cluster_id": self._service.cluster_id, "kept_out": dict(self._service.foreign_nodes)}
@@ -93,7 +99,7 @@ class ClusterHandlers(Handlers):
     @read_endpoint("/v1/keys", list[documents.ApiKey], role=Role.ADMIN, tag="API keys")
     async def list_keys(self, _: Request, query: Query) -> Answer:
         """All keys, including revoked ones, in the order in which they were created."""
-        log_index = await settle_read(self._service, query)
+        log_index = await settle_read(self._desk, query)
         records = self._service.state.exchange.api_keys.records
         return Answer(Items(list(records.values()), record_to_json), log_index)
 
@@ -104,20 +110,20 @@ class ClusterHandlers(Handlers):
         role=Role.ADMIN,
         tag="API keys",
     )
-    async def hmac_secret(self, request: Request, query: Query) -> Answer:
+    async def hmac_secret(self, _: Request, query: Query) -> Answer:
         """Returns the secret with which Binance's clients can sign for a new key.
 
         A node tells it in the first minute after the key was created, so ask at once.
         """
-        log_index = await settle_read(self._service, query)
-        access: AccessControl = request.app.state.access
+        log_index = await settle_read(self._desk, query)
+        master = self._desk.hmac_master
         record = self._service.state.exchange.api_keys.records.get(query["key_id"])
-        if access.hmac_master is None:
+        if master is None:
             reason = "this node has no hmac_master_file in [security]"
         elif record is None or self._service.log_time_now - record.created_at > TELLS_SECRET_NS:
             reason = "it is told in the first minute after the key was created; create another key"
         else:
-            return Answer({"hmac_secret": secret_of(access.hmac_master, record)}, log_index)
+            return Answer({"hmac_secret": secret_of(master, record)}, log_index)
         raise ProblemError(409, "no_hmac_secret", reason)
 
     @Endpoint("GET", "/healthz", (answers.Alive,), _TAG, role=None)
@@ -137,7 +143,7 @@ class ClusterHandlers(Handlers):
     async def ready(self, _: Request, query: Query) -> Answer:
         """Succeeds if the node has caught up with the leader; with `?noleader`, also if there is no leader."""
         service = self._service
-        check_not_draining(service)
+        self._desk.check_not_draining()
         leader = service.status().leader
         if service.ready or (leader is None and query["noleader"] in TRUE):
             return Answer({"status": "ready", "leader": leader}, None)
@@ -155,7 +161,7 @@ class ClusterHandlers(Handlers):
     @read_endpoint("/v1/cluster/invitation", Invitation, tag=_TAG, role=Role.ADMIN, is_for_joining=True)
     async def invitation(self, _: Request, query: Query) -> Answer:
         """What a machine needs to join the cluster: a free id, a configuration and the CA's certificate."""
-        log_index = await settle_read(self._service, query)
+        log_index = await settle_read(self._desk, query)
         return Answer(asdict(invitation(self._service.config, self._service.nodes)), log_index)
 
     @read_endpoint(
@@ -172,7 +178,7 @@ class ClusterHandlers(Handlers):
 
         Only a node with `ca_key_file` in its configuration can do so.
         """
-        log_index = await settle_read(self._service, query)
+        log_index = await settle_read(self._desk, query)
         config, nodes = self._service.config, self._service.nodes
         node_id = request.path_params["node_id"]
         if not config.security.ca_key_file:

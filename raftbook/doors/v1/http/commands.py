@@ -9,12 +9,13 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftbook.desk.caller import caller_of
 from raftbook.desk.disclosure import ReportWriter
+from raftbook.desk.node_desk import NodeDesk
 from raftbook.desk.report_warnings import ReportWarnings
-from raftbook.desk.submissions import allowed_and_refused, answer_to_unaccepted, status_of, submit
+from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import problem_codes
 from raftbook.doors.v1.http.endpoint import MANY, Answer, Endpoint, EndpointRoute
+from raftbook.doors.v1.http.reports import answer_to_unaccepted, status_of
 from raftbook.doors.v1.reading.body import command_reader, read_array, read_command
 from raftbook.doors.v1.reading.query import (
     ACCOUNT,
@@ -29,9 +30,9 @@ from raftbook.doors.v1.reading.query import (
 )
 from raftbook.json_format import Json
 from raftbook.json_format.answers import Report
-from raftbook.node import publisher
-from raftbook.node.service import NodeService
+from raftbook.json_format.views import refused_report
 from raftbook.server.formats.slices import Items
+from raftbook.vocabulary import execution
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 from raftbook.vocabulary.types import Role
 
@@ -150,45 +151,42 @@ COMMAND_ENDPOINTS: Final = (
 )
 
 
-def command_routes(service: NodeService) -> list[EndpointRoute]:
-    many = partial(_submit_many, service)
+def command_routes(desk: NodeDesk) -> list[EndpointRoute]:
+    many = partial(_submit_many, desk)
     return [
-        EndpointRoute(declared, many if declared.command == MANY else partial(_submit, service, str(declared.command)))
+        EndpointRoute(declared, many if declared.command == MANY else partial(_submit, desk, str(declared.command)))
         for declared in COMMAND_ENDPOINTS
     ]
 
 
-async def _submit(service: NodeService, op: str, request: Request, query: Query) -> Answer | Response:
+async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Answer | Response:
     """Answers 200 with the report if the command was accepted. For the rest, see `answer_to_unaccepted`."""
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
-    command = await read_command(request, query, op, service)
-    caller.check_command(command)
-    warnings = ReportWarnings(service, caller, [command])
-    (report,) = await submit(service, caller, [command], wait_s, warnings.look_at_receivers)
-    log_index, writer = service.state.index, ReportWriter(service, caller)
+    command = await read_command(request, query, op, desk)
+    warnings = ReportWarnings(desk.reads, caller, [command])
+    (report,) = await desk.submit(caller, [command], wait_s, warnings.look_at_receivers)
+    log_index, writer = desk.reads.state.index, desk.writer(caller)
     warning = warnings.of([report]).get(0)
     if report.execution is not None and report.execution.accepted:
         return Answer(writer.document(report) if warning is None else _warned(writer, report, warning), log_index)
     return answer_to_unaccepted(_warned(writer, report, warning), log_index, wait_s)
 
 
-async def _submit_many(service: NodeService, request: Request, query: Query) -> Answer:
+async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> Answer:
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
-    elements = await read_array(request, service.config.limits, command_reader(service, caller))
-    caller.count_commands(len(elements))
-    allowed, refusals = allowed_and_refused(service, caller, elements)
-    warnings = ReportWarnings(service, caller, allowed)
-    reports = await submit(service, caller, allowed, wait_s, warnings.look_at_receivers) if allowed else ()
-    writer = ReportWriter(service, caller)
-    told: list[publisher.Report | Json | Callable[[], Json]] = [*reports]
+    allowed, errors = desk.sort_out(caller, await read_array(request, desk.limits, command_reader(desk, caller)))
+    warnings = ReportWarnings(desk.reads, caller, allowed)
+    reports = await desk.submit(caller, allowed, wait_s, warnings.look_at_receivers) if allowed else ()
+    writer = desk.writer(caller)
+    told: list[execution.Report | Json | Callable[[], Json]] = [*reports]
     for place, warning in warnings.of(reports).items():
         told[place] = partial(_warned, writer, reports[place], warning)  # Written when its slice has its turn.
-    for place, refusal in refusals.items():  # In rising order, so that each gets its own place.
-        told.insert(place, refusal)
+    for place, error in errors.items():  # In rising order, so that each gets its own place.
+        told.insert(place, refused_report(error))
     documents = Items(told, lambda one: one() if callable(one) else writer.document(one))
-    return Answer(documents, service.state.index, status_of(reports))
+    return Answer(documents, desk.reads.state.index, status_of(reports))
 
 
-def _warned(writer: ReportWriter, report: publisher.Report, warning: str | None) -> Json:
+def _warned(writer: ReportWriter, report: execution.Report, warning: str | None) -> Json:
     json = writer.json(report)
     return json if warning is None else {**json, "warning": warning}

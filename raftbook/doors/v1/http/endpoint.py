@@ -15,16 +15,19 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from raftbook.desk.caller import caller_of, key_id_in
+from raftbook.desk.desk import Desk
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.doors.callers import caller_of, keep_caller
 from raftbook.doors.v1.http import problem_codes
 from raftbook.doors.v1.http.problem_codes import Codes
 from raftbook.doors.v1.reading.body import has_no_fields
-from raftbook.doors.v1.reading.query import PATH_PARAMETERS, READ_PARAMETERS, Parameter, Query, by_name, malformed
+from raftbook.doors.v1.reading.proofs import key_in_headers
+from raftbook.doors.v1.reading.query import PATH_PARAMETERS, READ_PARAMETERS, Parameter, Query, by_name
 from raftbook.errors import ProblemError
-from raftbook.node.service import NodeService
+from raftbook.security.authentication import token_of, unauthenticated
+from raftbook.security.join_tokens import PREFIX as JOIN_PREFIX
 from raftbook.server.formats.media_types import CBOR, JSON, accepted_media_type
-from raftbook.server.formats.problems import LOG_INDEX_HEADER
-from raftbook.server.formats.slices import Slices
+from raftbook.server.formats.problems import LOG_INDEX_HEADER, malformed
 from raftbook.vocabulary.types import Role
 
 MANY: Final = "commands"
@@ -97,6 +100,7 @@ class EndpointRoute(Route):
 
     def __init__(self, declared: Endpoint, handler: Handler) -> None:
         async def answer(request: Request) -> Response:
+            await _let_in(request, declared)
             media_type = accepted_media_type(request, declared.media_types)
             request.scope["route"] = self  # Only later versions of Starlette do this.
             if declared.method == "GET":
@@ -105,16 +109,34 @@ class EndpointRoute(Route):
             if isinstance(result, Response):
                 return result
             if isinstance(result, Answer):
-                return await _response(request, declared, result, media_type)
-            slices: Slices = request.app.state.slices
-            client = key_id_in(request.scope) or (request.client.host if request.client else "")
-            async with slices.reading(client, result.size):
-                return await _response(request, declared, await result.read(), media_type)
+                return await _response(request, result, media_type)
+            async with _desk_of(request).reading(caller_of(request.scope), result.size):
+                return await _response(request, await result.read(), media_type)
 
         super().__init__(declared.path, answer, methods=[declared.method])
         self.path = self.path_format
         known = by_name(*(PATH_PARAMETERS[name] for name in self.param_convertors), *declared.query)
         self.declared = declared
+
+
+async def _let_in(request: Request, declared: Endpoint) -> None:
+    """Signs the caller in and checks its role, if the endpoint needs a key. The handler checks the accounts."""
+    desk = _desk_of(request)
+    if desk.keys is None or declared.role is None:
+        return
+    caller, token = caller_of(request.scope), token_of(request.headers)
+    if declared.is_for_joining and token is not None and token.startswith(JOIN_PREFIX):
+        keep_caller(request.scope, desk.keys.joining(caller, token))
+        return
+    record = await key_in_headers(desk.keys, request, desk.limits.max_body_bytes)
+    if record is None:
+        raise unauthenticated(
+            "this node requires an API key: send a read key as `Authorization: Bearer rb_read_…`, or sign the request "
+            "with a trade or admin key (on the command line, set RAFTBOOK_API_KEY or use `--api-key @FILE`)"
+        )
+    caller.sign_in(record)
+    caller.check_role(declared.role)
+    keep_caller(request.scope, caller)
 
 
 async def _check_no_body(request: Request) -> None:
@@ -126,19 +148,23 @@ async def _check_no_body(request: Request) -> None:
         malformed("body", "a GET request takes no body; put its parameters into the query of the URL")
 
 
-async def _response(request: Request, declared: Endpoint, answer: Answer, media_type: str) -> Response:
-    if declared.command is None:
-        caller_of(request.scope).check_current()  # The key may have been revoked while the request waited.
+async def _response(request: Request, answer: Answer, media_type: str) -> Response:
     headers = {"Vary": "Accept", **answer.headers}
     if answer.log_index is not None:
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
-    body = await request.app.state.slices.encoded(answer.document, media_type)
+    body = await _desk_of(request).encoded(caller_of(request.scope), answer.document, media_type)
     return Response(body, status_code=answer.status, media_type=media_type, headers=headers)
 
 
+def _desk_of(request: Request) -> Desk:
+    desk: Desk = request.app.state.desk
+    return desk
+
+
 class Handlers:
-    def __init__(self, service: NodeService) -> None:
-        self._service = service
+    def __init__(self, desk: NodeDesk) -> None:
+        self._desk = desk
+        self._reads = desk.reads
 
 
 def read_endpoint(

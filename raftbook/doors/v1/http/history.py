@@ -8,7 +8,10 @@ from typing import Any, Final, Literal
 from msgspec import Raw
 from starlette.requests import Request
 
-from raftbook.desk.caller import Caller, caller_of
+from raftbook.desk.caller import Caller
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.desk.reads import Reads
+from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import answers
 from raftbook.doors.v1.http.endpoint import Answer, Handlers, read_endpoint
 from raftbook.doors.v1.reading.query import (
@@ -29,7 +32,6 @@ from raftbook.json_format import Json, decimal_text, trade_to_json
 from raftbook.json_format import answers as documents
 from raftbook.json_format.numbers import number_text
 from raftbook.json_format.report_text import event_text
-from raftbook.node.service import NodeService
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import MAX_INTEGER, Side
@@ -63,7 +65,7 @@ _TAG: Final = "History"
 
 
 async def answer_from_history(
-    service: NodeService,
+    desk: NodeDesk,
     query: Query,
     what: Literal["trades", "fills", "orders", "transfers"],
     write: Callable[[Found], object],
@@ -82,8 +84,8 @@ async def answer_from_history(
         newest_first=query["sort"] == "newest" and order_id is None,
         **conditions,
     )
-    log_index = await settle_read(service, query)
-    page = await service.history.ask(question, Page, timeout_s=query["wait_s"])
+    log_index = await settle_read(desk, query)
+    page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
     headers = {COMPLETE_HEADER: str(page.complete_from)}
     if page.cursor is not None:
         headers[CURSOR_HEADER] = "-".join(map(str, page.cursor))
@@ -101,12 +103,12 @@ class HistoryHandlers(Handlers):
         with each other, the trade has two fills.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(self._service, query, "fills", self._fill, accounts=accounts)
+        return await answer_from_history(self._desk, query, "fills", self._fill, accounts=accounts)
 
     def _fill(self, answer: Found) -> Json:
         """One side of a trade, as the owner of the order sees it."""
         trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
-        instrument = self._service.state.exchange.instruments[trade.symbol]
+        instrument = self._reads.state.exchange.instruments[trade.symbol]
         bought = (trade.taker_side is Side.BUY) == is_taker
         json: Json = {
             "trade_id": trade.trade_id,
@@ -135,7 +137,7 @@ class HistoryHandlers(Handlers):
         """The trades of one instrument, or of all."""
         caller = caller_of(request.scope)
         return await answer_from_history(
-            self._service, query, "trades", lambda answer: trade_document(answer.item, self._service, caller)
+            self._desk, query, "trades", lambda answer: trade_document(answer.item, self._reads, caller)
         )
 
     @read_endpoint("/v1/transfers", list[documents.TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
@@ -146,7 +148,7 @@ class HistoryHandlers(Handlers):
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
         return await answer_from_history(
-            self._service, query, "transfers", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
+            self._desk, query, "transfers", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
         )
 
     @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
@@ -156,8 +158,8 @@ class HistoryHandlers(Handlers):
         `checksum_from=INDEX` adds a checksum, by which histories are compared. It is null if the node lacks that log
         index. It ends before `checksum_to` at a gap, at the end of the history, or after a few million items.
         """
-        log_index = await settle_read(self._service, query)
-        history, first, wait_s = self._service.history, query["checksum_from"], query["wait_s"]
+        log_index = await settle_read(self._desk, query)
+        history, first, wait_s = self._reads.history, query["checksum_from"], query["wait_s"]
         extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)
         document: Json = {
             "complete_from": extent.complete_from,
@@ -171,8 +173,8 @@ class HistoryHandlers(Handlers):
         return Answer(document, log_index)
 
 
-def trade_document(item: bytes, service: NodeService, caller: Caller) -> Raw | Json:
-    instruments = service.state.exchange.instruments
+def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:
+    instruments = reads.state.exchange.instruments
     if caller.sees_all:
         return Raw(event_text(item, instruments))
     trade = decode_trade(item)

@@ -7,7 +7,7 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftbook.desk.caller import caller_of
+from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http.answers import Tickers
 from raftbook.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
 from raftbook.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
@@ -82,8 +82,8 @@ class MarketHandlers(Handlers):
         """
         symbol, level = query["symbol"], query["level"]
         depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
-        await settle_read(self._service, query)
-        book = self._service.state.exchange.books[symbol]
+        await settle_read(self._desk, query)
+        book = self._reads.state.exchange.books[symbol]
         if level == 2:
             size = len(book.bids.levels) + len(book.asks.levels)
         else:
@@ -93,7 +93,7 @@ class MarketHandlers(Handlers):
         return Reading(min(size, 2 * depth), lambda: self._book(symbol, level, depth))
 
     async def _book(self, symbol: str, level: int, depth: int) -> Answer:
-        state = self._service.state
+        state = self._reads.state
         book = state.exchange.books[symbol]
         instrument = book.instrument
         bids, asks = state.exchange.depth(symbol, depth if level == 2 else 0)
@@ -117,15 +117,15 @@ class MarketHandlers(Handlers):
         """
         symbol, first = query["symbol"], query["from_trade_id"]
         caller = caller_of(request.scope)
-        log_index = await settle_read(self._service, query)
-        instrument = self._service.state.exchange.instruments[symbol]
-        kept = self._service.state.exchange.books[symbol].trades[-TRADES_KEPT:]
+        log_index = await settle_read(self._desk, query)
+        instrument = self._reads.state.exchange.instruments[symbol]
+        kept = self._reads.state.exchange.books[symbol].trades[-TRADES_KEPT:]
         if first is not None and len(kept) == TRADES_KEPT and trade_id_of(kept[0]) > first:
             question = Find("trades", query["limit"], symbol=symbol, from_trade_id=first)
-            page = await self._service.history.ask(question, Page, timeout_s=query["wait_s"])
-            older = Items(page.answers, lambda answer: trade_document(answer.item, self._service, caller))
+            page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
+            older = Items(page.answers, lambda answer: trade_document(answer.item, self._reads, caller))
             return Answer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
-        trades = self._service.state.recent_trades(symbol, first, query["limit"])
+        trades = self._reads.state.recent_trades(symbol, first, query["limit"])
         return Answer(
             Items(trades, lambda trade: without_others(trade_to_json(trade, instrument), caller.is_for)), log_index
         )
@@ -133,8 +133,8 @@ class MarketHandlers(Handlers):
     @read_endpoint("/v1/instruments", list[documents.Instrument], tag=_TAG)
     async def list_instruments(self, _: Request, query: Query) -> Answer:
         """All instruments, in the order in which they were added."""
-        log_index = await settle_read(self._service, query)
-        listed = [(book.instrument, book.status) for book in self._service.state.exchange.books.values()]
+        log_index = await settle_read(self._desk, query)
+        listed = [(book.instrument, book.status) for book in self._reads.state.exchange.books.values()]
         return Answer(Items(listed, lambda pair: instrument_to_json(*pair)), log_index)
 
     @read_endpoint(
@@ -151,10 +151,10 @@ class MarketHandlers(Handlers):
         An interval without a trade has no candle. For earlier candles, pass the `start` of the first one as `to_time`.
         """
         symbol, interval = query["symbol"], query["interval"]
-        log_index = await settle_read(self._service, query)
-        instrument = self._service.state.exchange.instruments[symbol]
+        log_index = await settle_read(self._desk, query)
+        instrument = self._reads.state.exchange.instruments[symbol]
         question = FindCandles(symbol, interval, query["limit"], query["to_time"])
-        found = await self._service.history.ask(question, Candles, timeout_s=query["wait_s"])
+        found = await self._reads.history.ask(question, Candles, timeout_s=query["wait_s"])
         return Answer(
             candles_to_json(symbol, interval, log_index, found.candles, instrument, found.known_from), log_index
         )
@@ -165,9 +165,9 @@ class MarketHandlers(Handlers):
 
         The figures of the day, and of the last 24 hours, are missing while the history of the node is behind.
         """
-        await settle_read(self._service, query)
+        await settle_read(self._desk, query)
         days = await self._days()
-        exchange, feed, log_index = self._service.state.exchange, self._service.feed, self._service.state.index
+        exchange, feed, log_index = self._reads.state.exchange, self._reads.feed, self._reads.state.index
         document: Json = {
             "log_index": log_index,
             "timestamp": exchange.time,
@@ -179,9 +179,9 @@ class MarketHandlers(Handlers):
         return Answer(document, log_index)
 
     async def _days(self) -> Days:
-        exchange = self._service.state.exchange
+        exchange = self._reads.state.exchange
         try:
-            return await self._service.history.ask(
+            return await self._reads.history.ask(
                 FindDays(tuple(exchange.books), exchange.time), Days, timeout_s=DAYS_TIMEOUT_S
             )
         except NotReadyError:

@@ -9,26 +9,23 @@ from typing import Final
 from msgspec import Raw
 from starlette.requests import Request
 
-from raftbook.desk.caller import caller_of
-from raftbook.desk.disclosure import ReportWriter, is_own
+from raftbook.desk.disclosure import is_own
 from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
-from raftbook.desk.submissions import status_of
+from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import problem_codes
 from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
 from raftbook.doors.v1.http.history import CURSOR, CURSOR_HEADER, FROM_TIME, HEADERS, SORT, TO_TIME, answer_from_history
+from raftbook.doors.v1.http.reports import status_of
 from raftbook.doors.v1.reading.query import (
     ACCOUNT,
     BY_CLIENT_ID,
     BY_ID,
-    MOST_COMPARED,
     SIDE,
     SIDES,
     SYMBOL,
     Query,
     choice_parameter,
     integer_parameter,
-    malformed,
-    nearest,
     seconds_parameter,
     settle_read,
 )
@@ -38,6 +35,8 @@ from raftbook.history.items import ended_order_of
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import answers as documents
 from raftbook.json_format.report_text import order_text
+from raftbook.near_names import MOST_COMPARED, nearest
+from raftbook.server.formats.problems import malformed
 from raftbook.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.events import OrderState
@@ -98,22 +97,21 @@ class OrderReadHandlers(Handlers):
 
         The status is 202 while one of them is pending.
         """
-        service = self._service
         count = query["count"]
-        most = service.config.limits.max_commands_per_request
+        most = self._desk.limits.max_commands_per_request
         if count > most:
             malformed("count", f"{count} is more than this node returns at a time; ask for at most {most}")
         if count > SMALL_READING:
-            await request.app.state.slices.turn()
-        reports = await service.submission(query["origin"], query["sequence"], count, wait_s=query["wait_s"])
+            await self._desk.slices.turn()
+        reports = await self._reads.submission(query["origin"], query["sequence"], count, wait_s=query["wait_s"])
         caller = caller_of(request.scope)
         for report in reports:
             if report.execution is not None and not is_own(report.execution, caller):
                 name = f"{report.origin}/{report.sequence}"
                 raise NotHeldError(f"submission {name} does not belong to an account of this key")
-        write = ReportWriter(service, caller).document
+        write = self._desk.writer(caller).document
         document = Items(reports, write) if "count" in query else write(reports[0])
-        return Answer(document, service.state.index, status_of(reports))
+        return Answer(document, self._reads.state.index, status_of(reports))
 
     @read_endpoint(
         "/v1/orders",
@@ -135,16 +133,16 @@ class OrderReadHandlers(Handlers):
             return await self._ended_orders(request, query)
         accounts = caller_of(request.scope).accounts_for(query["account"])
         symbol, limit = query["symbol"], query["limit"]
-        await settle_read(self._service, query)
-        exchange = self._service.state.exchange
+        await settle_read(self._desk, query)
+        exchange = self._reads.state.exchange
         conditions = Conditions(
             accounts, symbol, SIDES.get(query["side"]), _STATUSES[query["status"]], query["from_order_id"]
         )
 
         async def read() -> Answer:
-            state = self._service.state
+            state = self._reads.state
             exchange = state.exchange
-            page = await find_orders(exchange, conditions, limit + 1, request.app.state.slices.turn)
+            page = await find_orders(exchange, conditions, limit + 1, self._desk.slices.turn)
             headers = {NEXT_HEADER: str(page[limit].order_id)} if len(page) > limit else {}
             listed = Items(page[:limit], lambda order: _text(order, exchange.instruments))
             return Answer(listed, state.index, headers=headers)
@@ -159,12 +157,12 @@ class OrderReadHandlers(Handlers):
             malformed("from_order_id", f"the history has other pages; use the {CURSOR_HEADER} of the last answer")
         accounts = caller_of(request.scope).accounts_for(query["account"])
         return await answer_from_history(
-            self._service, query, "orders", self._ended_text, accounts=accounts, side=side, statuses=statuses
+            self._desk, query, "orders", self._ended_text, accounts=accounts, side=side, statuses=statuses
         )
 
     def _ended_text(self, answer: Found) -> Raw:
         ended = ended_order_of(answer.item)
-        order = order_text(bytes(ended.order), self._service.state.exchange.instruments)
+        order = order_text(bytes(ended.order), self._reads.state.exchange.instruments)
         accepted = b',"accepted_at":%d' % answer.note if answer.note else b""
         reason = b',"reason":"%s"' % ended.reason.encode() if ended.reason else b""
         return Raw(b'%s%s,"ended_at":%d%s}' % (order[:-1], accepted, ended.timestamp, reason))
@@ -177,8 +175,8 @@ class OrderReadHandlers(Handlers):
         account, name = query.named_order()
         if account is not None:
             caller.check_account(account)
-        log_index = await settle_read(self._service, query)
-        exchange = self._service.state.exchange
+        log_index = await settle_read(self._desk, query)
+        exchange = self._reads.state.exchange
         order = exchange.order(name) if isinstance(name, int) else exchange.order_by_client_id(str(account), name)
         # Do not reveal that an order of another account exists.
         if order is None or not caller.is_for(order.account) or (account is not None and order.account != account):

@@ -6,7 +6,6 @@ CBOR becomes JSON, so that one set of checks is enough.
 from __future__ import annotations
 
 import io
-import secrets
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeVar
 
@@ -15,23 +14,23 @@ import msgspec
 from starlette.requests import Request
 
 from raftbook.config.cluster import LimitsConfig
-from raftbook.desk.caller import Caller, caller_of
-from raftbook.doors.v1.reading.query import Query, malformed
-from raftbook.errors import InvalidCommandError, ProblemError
+from raftbook.desk.caller import Caller
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.desk.request import random_client_order_id
+from raftbook.doors.callers import caller_of
+from raftbook.doors.v1.reading.query import Query
+from raftbook.errors import InvalidCommandError
 from raftbook.json_format import (
-    Admit,
-    Conditions,
-    admitted,
     command_from_fields,
     command_from_json,
     fields_from_json,
     value_of_field,
 )
 from raftbook.json_format.commands import MAX_COMMAND_JSON_BYTES, Source, json_from_fields
-from raftbook.json_format.decimals import Decimals, ExchangeDecimals
 from raftbook.json_format.repeated_fields import repeated_field
-from raftbook.node.service import NodeService
+from raftbook.server.formats.bodies import read_body
 from raftbook.server.formats.media_types import CBOR, body_media_type
+from raftbook.server.formats.problems import malformed
 from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
 from raftbook.vocabulary.commands import Command
 
@@ -46,47 +45,24 @@ _LENGTH_BYTES: Final = {24: 1, 25: 2, 26: 4, 27: 8}
 
 _EMPTY_BODIES: Final = (b"", b"{}", b"[]", b'""', b"null", b"\xa0", b"\xf6")
 """The last two are the empty map and the null of CBOR."""
-_BODY: Final = "raftbook.body"
-"""The key of the body in the scope of a request."""
 _ReadT = TypeVar("_ReadT")
 _array_decoder: Final = msgspec.json.Decoder(list[msgspec.Raw])
-
-
-def random_client_order_id() -> str:
-    return f"gw-{secrets.token_hex(12)}"
 
 
 _random_id: Final = random_client_order_id
 
 
-def admission(service: NodeService, caller: Caller) -> Admit:
-    """Checks the conditions that `caller` sends with a command. See `admitted`."""
-
-    def admit(command: Command, conditions: Conditions) -> Command:
-        account = getattr(command, "account", None)
-        if account is not None and not caller.is_for(account):
-            return command  # It will be refused. Checking its symbol would reveal orders of others.
-        return admitted(command, conditions, service.state.exchange, service.log_time_now)
-
-    return admit
-
-
-def decimals_for(service: NodeService, caller: Caller) -> Decimals:
-    """Nothing is looked up unless a command cannot be read."""
-    return ExchangeDecimals(service.state.exchange, caller.is_for)
-
-
-def command_reader(service: NodeService, caller: Caller) -> Callable[[Source], Command]:
+def command_reader(desk: NodeDesk, caller: Caller) -> Callable[[Source], Command]:
     """Reads a command of any kind that `caller` has sent. It raises InvalidCommandError."""
-    admit, decimals = admission(service, caller), decimals_for(service, caller)
+    admit, decimals = desk.admission(caller), desk.decimals(caller)
     return lambda data: command_from_json(data, generate_client_order_id=_random_id, admit=admit, decimals=decimals)
 
 
-async def read_command(request: Request, query: Query, op: str, service: NodeService) -> Command:
+async def read_command(request: Request, query: Query, op: str, desk: NodeDesk) -> Command:
     """The command of kind `op`. Raises InvalidCommandError, or a 400, 413 or 415 problem."""
-    body = await _read_object(request, service.config.limits)
+    body = await _read_object(request, desk.limits)
     caller = caller_of(request.scope)
-    admit, decimals = admission(service, caller), decimals_for(service, caller)
+    admit, decimals = desk.admission(caller), desk.decimals(caller)
     if outside := _fields_outside(query):
         return command_from_fields(op, _joined(body, outside), admit=admit, decimals=decimals)
     return command_from_json(body, op, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals)
@@ -110,7 +86,7 @@ async def read_array(
     found: list[_ReadT | InvalidCommandError] = []
     for element in elements_from_cbor(body, most) if is_cbor else _elements_from_json(body, most):
         if found and len(found) % PART == 0:
-            await request.app.state.slices.turn()
+            await request.app.state.desk.slices.turn()
         try:
             found.append(read(json_from_cbor(element) if is_cbor else element))
         except InvalidCommandError as error:
@@ -161,34 +137,6 @@ def _joined(body: bytes, outside: dict[str, object]) -> dict[str, object]:
         if name in fields and str(value_of_field(fields[name])) != str(value):
             malformed(name, "the path or the query has another value for this; leave it out of the body")
     return {**fields, **outside}
-
-
-async def read_body(request: Request, max_body_bytes: int) -> bytes:
-    """The whole body. It can be read again. Raises a 413 problem as soon as it is known to be too long."""
-    known: bytes | None = request.scope.get(_BODY)
-    if known is not None:
-        return known
-    declared = request.headers.get("content-length", "")
-    if declared.isascii() and declared.isdigit() and (len(declared) > 18 or int(declared) > max_body_bytes):
-        raise _too_large(max_body_bytes)
-    chunks: list[bytes] = []
-    size_bytes = 0
-    async for chunk in request.stream():
-        size_bytes += len(chunk)
-        if size_bytes > max_body_bytes:
-            raise _too_large(max_body_bytes)
-        chunks.append(chunk)
-    body = request.scope[_BODY] = b"".join(chunks)
-    return body
-
-
-def _too_large(max_body_bytes: int) -> ProblemError:
-    return ProblemError(
-        413,
-        "body_too_large",
-        f"the body is larger than {max_body_bytes} bytes; nothing was taken. Send smaller requests",
-        members={"max_body_bytes": max_body_bytes},
-    )
 
 
 # --- CBOR -------------------------------------------------------------------------------------------------------------

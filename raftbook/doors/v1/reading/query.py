@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Iterable, Mapping
-from itertools import islice
-from typing import Any, Final, NamedTuple, NoReturn, cast
+from typing import Any, Final, NamedTuple, cast
 
 from starlette.requests import Request
 
-from raftbook.errors import ProblemError
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.desk.request import SUBMISSION_WAIT_S
 from raftbook.json_format.fields import MAX_VALID_FOR_S, expected_of
 from raftbook.json_format.typed.iso_times import LEAST_TIME, parse_bound
-from raftbook.node.service import NodeService
+from raftbook.near_names import check_known, check_symbol, nearest
+from raftbook.server.formats.problems import malformed
 from raftbook.vocabulary.fields import alternatives, pattern_of
 from raftbook.vocabulary.types import (
     CLIENT_ORDER_ID_PATTERN,
@@ -27,8 +27,6 @@ from raftbook.vocabulary.types import (
 
 ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,96}", re.ASCII)
 MAX_WAIT_S: Final = 60.0
-SUBMISSION_WAIT_S: Final = 6.0
-"""A little longer than a command is valid by default, so that the usual answer is final."""
 READ_WAIT_S: Final = 5.0
 
 _NUMBER: Final = re.compile(r"[0-9]{1,19}(\.[0-9]{1,20})?(?:e[+-]?[0-9]{1,3})?", re.ASCII | re.IGNORECASE)
@@ -190,40 +188,6 @@ def by_name(*parameters: Parameter) -> Mapping[str, Parameter]:
     return {parameter.name: parameter for parameter in parameters}
 
 
-def malformed(field: str, detail: str, **members: object) -> NoReturn:
-    """Raises the 400 problem that names `field`."""
-    raise ProblemError(400, "malformed", f"{field}: {detail}", members={"field": field, **members})
-
-
-MOST_COMPARED: Final = 64
-"""How many names are compared at most, since each may take 50 µs of the loop, and any client can cause this."""
-
-
-def nearest(name: str, known: Iterable[str]) -> list[str]:
-    """Up to three of `known` that look like `name`, best first. O(known), and at most MOST_COMPARED comparisons."""
-    wanted = name[:64].casefold()
-    folded: dict[str, list[str]] = {}
-    for candidate in known:
-        folded.setdefault(candidate.casefold(), []).append(candidate)
-    compared: Iterable[str] = folded
-    if len(folded) > MOST_COMPARED:
-        compared = islice((candidate for candidate in folded if candidate[:1] == wanted[:1]), MOST_COMPARED)
-    matches = difflib.get_close_matches(wanted, list(compared), n=3, cutoff=0.5)
-    return [candidate for match in matches for candidate in folded[match]][:3]
-
-
-def check_symbol(symbol: str, known: Iterable[str]) -> None:
-    """Raises a 404 problem with similar symbols if `known` does not have it. A look-up in `known` must be O(1)."""
-    _check_known("instrument", symbol, known, "unknown_symbol")
-
-
-def _check_known(noun: str, name: str, known: Iterable[str], code: str) -> None:
-    if name not in known:
-        near = nearest(name, known)
-        hint = f"did you mean {' or '.join(near)}?" if near else f"GET /v1/{noun}s lists all {noun}s"
-        raise ProblemError(404, code, f"there is no {noun} {name}; {hint}", members={"near": near})
-
-
 def read_values(given: Mapping[str, object], known: Mapping[str, Parameter]) -> dict[str, Any]:
     """The value of each known parameter: the given one, its default, or None. Raises a 400 problem."""
     values = {name: parameter.schema.get("default") for name, parameter in known.items()}
@@ -275,7 +239,7 @@ class Query:
         return submission_wait_s(self.values, is_given="wait_s" in self)
 
 
-async def settle_read(service: NodeService, query: Query) -> int:
+async def settle_read(desk: NodeDesk, query: Query) -> int:
     """Waits until the node's state is as recent as the request demands. Returns its log index.
 
     The index is valid for what the caller reads before its next await. If the state does not have the `symbol` or
@@ -284,16 +248,14 @@ async def settle_read(service: NodeService, query: Query) -> int:
     at_least, wait_s = query["at_least"], query["wait_s"]
     if at_least is not None and "consistency" in query:
         malformed("at_least", "cannot be combined with consistency; leave one of them out")
-    if at_least is not None and service.state.index < at_least:
-        await service.wait_applied(at_least, timeout_s=wait_s)
-    if query["consistency"] == "linearizable":
-        await service.barrier(timeout_s=wait_s)
-    exchange = service.state.exchange
+    await desk.catch_up(at_least, is_linearizable=query["consistency"] == "linearizable", wait_s=wait_s)
+    state = desk.reads.state
+    exchange = state.exchange
     if (symbol := query.values.get("symbol")) is not None:
         check_symbol(symbol, exchange.instruments)
     if (asset := query.values.get("asset")) is not None:
-        _check_known("asset", asset, exchange.assets, "unknown_asset")
-    return service.state.index
+        check_known("asset", asset, exchange.assets, "unknown_asset")
+    return state.index
 
 
 def _shown(value: object) -> str:

@@ -18,7 +18,6 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftbook.config.cluster import LimitsConfig
-from raftbook.desk.feeds.staleness import STALE_HEADER
 from raftbook.doors.v1.http.accounts import AccountHandlers
 from raftbook.doors.v1.http.cluster import ClusterHandlers
 from raftbook.doors.v1.http.commands import COMMAND_ENDPOINTS
@@ -26,10 +25,12 @@ from raftbook.doors.v1.http.endpoint import MANY, Answer, Endpoint, EndpointRout
 from raftbook.doors.v1.http.history import HEADERS, HistoryHandlers
 from raftbook.doors.v1.http.market import MarketHandlers
 from raftbook.doors.v1.http.order_reads import NEXT_HEADER, OrderReadHandlers, is_about_ended
+from raftbook.doors.v1.http.reports import answer_to_unaccepted
 from raftbook.doors.v1.reading.body import read_array, read_fields
-from raftbook.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name, malformed
-from raftbook.errors import NotHeldError, ProblemError, RaftbookError
+from raftbook.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name
+from raftbook.errors import InvalidCommandError, NotHeldError, ProblemError, RaftbookError, WrongSymbolError
 from raftbook.json_format import Json, fields_from_json, value_of_field
+from raftbook.server.formats.problems import STALE_HEADER, malformed
 from raftbook.sharding.shard_map import NAMING_AN_ORDER, OF_EVERY_SHARD, OF_ONE_CLUSTER, OrderName, qualified
 from raftbook.sharding.shards import Shards
 
@@ -81,7 +82,15 @@ class ShardHandlers:
         fields = await read_fields(request, query, self._limits)
         if value_of_field(fields.get("op", op)) != op:
             malformed("op", f"must be {op} here; correct it or leave it out")
-        return await self._shards.submit_one({**fields, "op": op}, wait_s)
+        element = await self._shards.placed(self._map.route({**fields, "op": op}), {})
+        (report,) = await self._shards.reports([element], wait_s)
+        if report["status"] == "rejected" and report["origin"] is None and "shards" not in report:
+            raise _refusal(report)
+        log_index = report["log_index"]
+        assert log_index is None or isinstance(log_index, int)
+        if report["status"] == "accepted":
+            return Answer(report, log_index)
+        return answer_to_unaccepted(report, log_index, wait_s)
 
     async def _commands(self, request: Request, query: Query) -> Answer:
         wait_s = query.submission_wait_s()
@@ -300,3 +309,13 @@ def _read_cursor(cursor: str | None, shard: str | None) -> tuple[str | None, str
     if match is None or shard not in (None, match[1]):
         malformed("from_order_id", f"copy it from the {NEXT_HEADER} header of the previous answer, such as shard-1:17")
     return match[1], match[2]
+
+
+def _refusal(report: Json) -> RaftbookError:
+    """The error that a node gives for a single command that it did not take, from its report in an array."""
+    detail, field = str(report["detail"]), report.get("field")
+    if report["reason"] == InvalidCommandError.code:
+        return InvalidCommandError(detail, str(field) if field is not None else None)
+    if report["reason"] == WrongSymbolError.code:
+        return WrongSymbolError(detail, "symbol")
+    return ProblemError(403, str(report["reason"]), detail, members={"shard": report["shard"]})

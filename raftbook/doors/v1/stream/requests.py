@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache, reduce
 from operator import or_
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple
 
 import cbor2
 import msgspec
 from msgspec import UNSET
-from mypy_extensions import mypyc_attr
 
-from raftbook.doors.v1.reading.body import fields_from_cbor, random_client_order_id
+from raftbook.desk.request import Request, random_client_order_id
+from raftbook.doors.v1.reading.body import fields_from_cbor
 from raftbook.doors.v1.reading.query import (
     ACCOUNT,
     SUBMIT_PARAMETERS,
@@ -21,29 +21,25 @@ from raftbook.doors.v1.reading.query import (
     by_name,
     choice_parameter,
     integer_parameter,
-    malformed,
-    nearest,
     read_values,
     submission_wait_s,
 )
+from raftbook.doors.v1.stream.answers import CborId
 from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.feed import AccountBalances, AccountOrders, Channel, market_channel
 from raftbook.feed.channels import MARKET_CHANNELS
 from raftbook.json_format import (
     MAX_COMMAND_JSON_BYTES,
     OPERATIONS,
-    Admit,
-    command_from_fields,
     fields_from_json,
     value_of_field,
 )
-from raftbook.json_format.decimals import Decimals
 from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import Form, form_of
 from raftbook.json_format.market import BALANCES, ORDERS
+from raftbook.near_names import nearest
 from raftbook.server.formats.frames import Encoding
-from raftbook.vocabulary.commands import Command
-from raftbook.vocabulary.events import OrderEvent
+from raftbook.server.formats.problems import malformed
 from raftbook.vocabulary.fields import alternatives
 
 MAX_REQUEST_ID_BYTES: Final = 256
@@ -73,7 +69,7 @@ _ALL_OPERATIONS: Final = (*_PARAMETERS, *OPERATIONS)
 NO_REQUEST_ID: Final = UNSET
 
 
-class Request(NamedTuple):
+class Frame(NamedTuple):
     """The fields of a frame. `request_id` is sent back unchanged. It is NO_REQUEST_ID if the frame has none."""
 
     op: str
@@ -82,43 +78,35 @@ class Request(NamedTuple):
     encoding: Encoding
 
 
-@final
-@mypyc_attr(acyclic=True)
-class CommandRequest:
-    """A command, and how long to wait for its report.
-
-    `request_id` is sent back: in JSON its text, as bytes; in CBOR its value. It is null if the frame has none.
-    """
-
-    __slots__ = ("canceled", "command", "encoding", "request_id", "wait_s")
-
-    def __init__(self, command: Command, wait_s: float, request_id: object, encoding: Encoding) -> None:
-        self.command = command
-        self.wait_s = wait_s
-        self.request_id = request_id
-        self.encoding = encoding
-        self.canceled: tuple[OrderEvent, ...] = ()
-        """The orders that were canceled before a `cancel_all`, for its report."""
-
-
-_FRAME: Final[Any] = msgspec.defstruct(
-    "Frame",
+_ENVELOPE: Final[Any] = msgspec.defstruct(
+    "Envelope",
     [("request_id", msgspec.Raw, NO_REQUEST_ID), ("wait", str | None, None), ("wait_s", float | None, None)],
     bases=(Form,),
     kw_only=True,
 )
-_ORDER_FRAMES: Final[Any] = reduce(or_, [form_of(op, _FRAME) for op in ("new", "cancel", "replace")])
+_ORDER_FRAMES: Final[Any] = reduce(or_, [form_of(op, _ENVELOPE) for op in ("new", "cancel", "replace")])
 _decode_order_frame: Final = msgspec.json.Decoder(_ORDER_FRAMES).decode
-_ID_AT: Final[int] = _FRAME.__struct_fields__.index("request_id")
+_ID_AT: Final[int] = _ENVELOPE.__struct_fields__.index("request_id")
 _JSON: Final = Encoding.JSON
 _random_id: Final = random_client_order_id
 _values_of: Final = msgspec.structs.astuple
 
 
-def read_plain_command(data: bytes) -> CommandRequest | None:
+def read_plain_commands(messages: Sequence[bytes], first: int) -> list[Request]:
+    """The commands of the messages from `first` on, up to one that `read_plain_command` does not read."""
+    requests = []
+    for place in range(first, len(messages)):
+        request = read_plain_command(messages[place])
+        if request is None:
+            break
+        requests.append(request)
+    return requests
+
+
+def read_plain_command(data: bytes) -> Request | None:
     """An order, cancel or replace in JSON, decoded in one pass. It is checked by the same functions as all commands.
 
-    Returns None for all other frames, and for invalid ones. `read_request` finds their id, which the error needs.
+    Returns None for all other frames, and for invalid ones. `read_frame` finds their id, which the error needs.
     """
     if len(data) > MAX_COMMAND_JSON_BYTES:
         return None
@@ -131,7 +119,7 @@ def read_plain_command(data: bytes) -> CommandRequest | None:
         request_id = _id_text(given[_ID_AT])
     except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError):
         return None
-    return CommandRequest(command, wait_s, request_id, _JSON) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
+    return Request(command, wait_s, request_id) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
 
 
 def _id_text(request_id: Any) -> bytes:
@@ -162,22 +150,22 @@ _known_wait_s: Final = lru_cache(maxsize=64)(_wait_s)
 _USUAL_WAIT_S: Final = _wait_s(None, None)
 
 
-def read_request(data: bytes, encoding: Encoding) -> Request:
+def read_frame(data: bytes, encoding: Encoding) -> Frame:
     """The request that a frame holds. Raises InvalidCommandError, or a 400 problem."""
     fields: dict[str, object] = {}
     fields |= fields_from_json(data) if encoding is Encoding.JSON else fields_from_cbor(data)
     request_id = _kept_id(fields.pop("request_id", NO_REQUEST_ID))
     op = value_of_field(fields.pop("op", None))
-    return Request(op if isinstance(op, str) else "", fields, request_id, encoding)
+    return Frame(op if isinstance(op, str) else "", fields, request_id, encoding)
 
 
-def read_fields(request: Request) -> dict[str, Any]:
+def read_fields(frame: Frame) -> dict[str, Any]:
     """The fields of a request that is not a command. Raises a 400 problem, like the functions below."""
-    if request.op not in _PARAMETERS:
-        near = nearest(request.op, _ALL_OPERATIONS)
+    if frame.op not in _PARAMETERS:
+        near = nearest(frame.op, _ALL_OPERATIONS)
         hint = f"did you mean {' or '.join(near)}?" if near else f"expected {alternatives(_ALL_OPERATIONS)}"
-        malformed("op", f"{'unknown operation' if request.op else 'missing'}; {hint}")
-    return read_values({name: value_of_field(value) for name, value in request.fields.items()}, _PARAMETERS[request.op])
+        malformed("op", f"{'unknown operation' if frame.op else 'missing'}; {hint}")
+    return read_values({name: value_of_field(value) for name, value in frame.fields.items()}, _PARAMETERS[frame.op])
 
 
 def channel_in(fields: Mapping[str, Any]) -> Channel:
@@ -199,22 +187,16 @@ def channel_in(fields: Mapping[str, Any]) -> Channel:
     return market_channel(name, symbol)
 
 
-def read_command(request: Request, admit: Admit | None = None, decimals: Decimals | None = None) -> CommandRequest:
-    """The command of a request. Raises InvalidCommandError, or a 400 problem."""
-    fields, wait_s = command_fields(request)
-    command = command_from_fields(
-        request.op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
-    )
-    if request.encoding is _JSON:
-        return CommandRequest(command, wait_s, _id_text(request.request_id), _JSON)
-    return CommandRequest(command, wait_s, shown_request_id(request.request_id), request.encoding)
+def label_of(frame: Frame) -> object:
+    """What a command keeps of its frame for the answer."""
+    return _id_text(frame.request_id) if frame.encoding is _JSON else CborId(shown_request_id(frame.request_id))
 
 
 def shown_request_id(request_id: object) -> object:
     return None if request_id is NO_REQUEST_ID else request_id
 
 
-def command_fields(request: Request) -> tuple[dict[str, object], float]:
+def command_fields(frame: Frame) -> tuple[dict[str, object], float]:
     """The fields of the command, and how long to wait for its report."""
-    fields = dict(request.fields)
+    fields = dict(frame.fields)
     return fields, _wait_s(value_of_field(fields.pop("wait", None)), value_of_field(fields.pop("wait_s", None)))

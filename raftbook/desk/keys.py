@@ -1,0 +1,89 @@
+"""The API keys of a cluster that requires them: checks what callers show as proof, and tells when keys change.
+
+Only the node that receives a request checks it. Commands in the log are not checked again. A key is looked up in the
+replicated state each time: it is valid as soon as this node has applied its creation, and refused as soon as it has
+applied its revocation. Every failure is a 401 problem.
+"""
+
+from __future__ import annotations
+
+import time
+import weakref
+from collections.abc import Callable
+from typing import Protocol
+
+from raftbook.desk.caller import Caller, JoiningCaller
+from raftbook.engine.state.state import ApiKeys
+from raftbook.node.service import NodeService
+from raftbook.security.authentication import Authenticator, SignedClaim, unauthenticated
+from raftbook.vocabulary.records import KeyRecord
+
+
+class KeyHolder(Protocol):
+    """Something that goes on without further requests, such as a subscriber."""
+
+    def end_if_revoked(self) -> None:
+        """Stop if the key is no longer valid. Called when keys have changed."""
+
+
+class Keys:
+    def __init__(self, service: NodeService) -> None:
+        self._service = service
+        self._authenticator = Authenticator(service.origin, self.find)
+        self.current = self._authenticator.current
+        self.of_token = self._authenticator.check_token
+        self._holders: weakref.WeakSet[KeyHolder] = weakref.WeakSet()
+        self._known: tuple[ApiKeys, int] | None = None
+        service.listen_to_feed(self._tell_holders)
+
+    @property
+    def _keys(self) -> ApiKeys:
+        """Looked up each time, because a snapshot may replace the object."""
+        return self._service.state.exchange.api_keys
+
+    def find(self, key_id: str) -> KeyRecord | None:
+        """The key with this id, even if it is revoked."""
+        return self._keys.records.get(key_id)
+
+    def of_claim(self, claim: SignedClaim) -> Callable[[str, str, bytes], KeyRecord]:
+        """Makes the cheap checks, so that no body is read for an invalid claim.
+
+        The result takes the method, the target and the body. It checks their signature, and returns the key.
+        """
+        now = time.time_ns()
+        record = self._authenticator.check_claim(claim, now)
+
+        def verify(method: str, target: str, body: bytes) -> KeyRecord:
+            self._authenticator.check_signature(claim, record, method=method, target=target, body=body, now=now)
+            return self.current(record)  # The key may have been revoked while the body arrived.
+
+        return verify
+
+    def joining(self, caller: Caller, token: str) -> JoiningCaller:
+        """The caller with the rights of this join token."""
+        cluster = self._service.config.cluster.name
+        invitation = self._authenticator.check_join_token(token, cluster, time.time_ns()).invitation
+
+        def check_unspent() -> None:
+            if self._service.state.exchange.is_spent(invitation):
+                raise unauthenticated(
+                    "this token has added a node that was removed, and it works only once; create another one with "
+                    "`raftbook cluster token`",
+                    "key_revoked",
+                )
+
+        check_unspent()
+        return JoiningCaller(caller, invitation, check_unspent)
+
+    def watch(self, holder: KeyHolder) -> None:
+        """Tells `holder` when keys change. Does not keep it in memory."""
+        self._holders.add(holder)
+
+    def _tell_holders(self) -> None:
+        """Called at the end of each turn of the event loop in which entries were applied."""
+        known = (self._keys, self._keys.changes)
+        if known == self._known:
+            return
+        self._known = known
+        for holder in list(self._holders):
+            holder.end_if_revoked()

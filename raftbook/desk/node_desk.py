@@ -1,0 +1,184 @@
+"""The desk of a node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from raftbook.desk.caller import Caller, Rules
+from raftbook.desk.desk import Client, Desk, Place, Visit, Wish
+from raftbook.desk.disclosure import ReportWriter
+from raftbook.desk.entry import OrderEntry, check_not_draining, submit
+from raftbook.desk.feeds.delivery import Delivery, MessageChannel, Subscription
+from raftbook.desk.feeds.staleness import StaleNotices
+from raftbook.desk.keys import Keys
+from raftbook.desk.mass_cancels import cancel_before
+from raftbook.desk.reads import Reads
+from raftbook.desk.request import Request, random_client_order_id
+from raftbook.errors import BusyError, InvalidCommandError, RaftbookError
+from raftbook.feed import Channel, MarketChannel
+from raftbook.json_format import Admit, Conditions, admitted, command_from_fields
+from raftbook.json_format.decimals import Decimals, ExchangeDecimals
+from raftbook.node.service import NodeService
+from raftbook.security.hmac_secrets import read_master
+from raftbook.vocabulary.commands import CancelAll, Command
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+_PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
+"""Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
+
+
+class NodeDesk(Desk):
+    def __init__(self, service: NodeService) -> None:
+        config = service.config
+        keys = Keys(service) if config.security.require_keys else None
+        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, None if keys is None else keys.current)
+        super().__init__(config.limits, rules, keys)
+        self._service = service
+        self.reads: Reads = service
+        master_file = config.security.hmac_master_file
+        self.hmac_master = None if master_file is None else read_master(Path(master_file))
+        self.delivery = Delivery(lambda: service.feed)
+        self.stale_notices = StaleNotices(lambda: service.stale_since)
+        service.listen_to_feed(self.delivery.changed)
+
+    def visit(self, caller: Caller, client: Client) -> NodeVisit:
+        return NodeVisit(self, self._service, caller, client)
+
+    def check_not_draining(self) -> None:
+        check_not_draining(self._service)
+
+    async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
+        """Waits until the state has this log index, or all that was ordered before the call."""
+        if at_least is not None and self._service.state.index < at_least:
+            await self._service.wait_applied(at_least, timeout_s=wait_s)
+        if is_linearizable:
+            await self._service.barrier(timeout_s=wait_s)
+
+    # What reading a command needs of the state.
+
+    def admission(self, caller: Caller) -> Admit:
+        """Checks the conditions that `caller` sends with a command. See `admitted`."""
+
+        def admit(command: Command, conditions: Conditions) -> Command:
+            account = getattr(command, "account", None)
+            if account is not None and not caller.is_for(account):
+                return command  # It will be refused. Checking its symbol would reveal orders of others.
+            return admitted(command, conditions, self._service.state.exchange, self._service.log_time_now)
+
+        return admit
+
+    def decimals(self, caller: Caller) -> Decimals:
+        """Nothing is looked up unless a command cannot be read."""
+        return ExchangeDecimals(self._service.state.exchange, caller.is_for)
+
+    # The commands of one request.
+
+    def sort_out(
+        self, caller: Caller, elements: Sequence[Command | InvalidCommandError]
+    ) -> tuple[list[Command], dict[int, RaftbookError]]:
+        """The commands of a batch that may be submitted, and the errors of the other elements by their places.
+
+        Each element counts as a request.
+        """
+        caller.count_more(len(elements) - 1)
+        allowed: list[Command] = []
+        errors: dict[int, RaftbookError] = {}
+        is_newest = self._service.state.exchange.feature_level == NEWEST_LEVEL
+        for place, element in enumerate(elements):
+            if isinstance(element, RaftbookError):
+                errors[place] = element
+                continue
+            try:
+                caller.check_command(element)
+                if not is_newest:
+                    self._service.check_level(element)
+            except RaftbookError as error:
+                errors[place] = error.with_traceback(None)  # It refers to this frame, which would be a cycle.
+            else:
+                allowed.append(element)
+        return allowed, errors
+
+    async def submit(
+        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None] = lambda: None
+    ) -> Sequence[Report]:
+        """See `entry.submit`."""
+        return await submit(self._service, caller, commands, wait_s, when_joined)
+
+    def writer(self, caller: Caller) -> ReportWriter:
+        return ReportWriter(self._service.state.exchange.instruments, caller)
+
+
+class NodeVisit(Visit):
+    def __init__(self, desk: NodeDesk, service: NodeService, caller: Caller, client: Client) -> None:
+        super().__init__(desk, caller, client)
+        self._desk = desk
+        self._service = service
+        self._entry = OrderEntry(service, caller, client.answer)
+        self._subscriptions: dict[Place, Subscription] = {}
+
+    # Commands.
+
+    @property
+    def outstanding(self) -> int:
+        return self._entry.outstanding
+
+    def command_of(self, op: str, fields: Mapping[str, object]) -> Command:
+        admit, decimals = self._desk.admission(self.caller), self._desk.decimals(self.caller)
+        return command_from_fields(
+            op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
+        )
+
+    def writer(self) -> ReportWriter:
+        return self._desk.writer(self.caller)
+
+    def _enter(self, requests: Sequence[Request]) -> None:
+        self._entry.enter(requests)
+
+    async def _finish(self) -> None:
+        self._desk.stale_notices.closed(self.client.outlet)
+        self._desk.delivery.figures.dropped += self.client.outlet.has_fallen_behind
+        await self._entry.close()
+
+    async def _cancel_all(self, command: CancelAll) -> None:
+        for pause_s in _PAUSES_S:
+            await asyncio.sleep(pause_s)
+            await cancel_before(self._service, command, 0.0)
+            with contextlib.suppress(BusyError):
+                await self._service.submit([command], wait_s=0.0)
+                return
+        raise BusyError("the intake stays full")
+
+    # Feeds.
+
+    @property
+    def subscriptions(self) -> Mapping[Place, Subscription]:
+        return self._subscriptions
+
+    def place_of(self, channel: Channel) -> Place:
+        return channel.key[:2]
+
+    def _subscribe(self, place: Place, channel: Channel, wish: Wish) -> None:
+        def fail(problem: Exception) -> None:
+            self.unsubscribe(place)
+            wish.fail(problem)
+
+        self.follow(place, channel, wish._replace(fail=fail))
+
+    def follow(self, place: Place, channel: MarketChannel | MessageChannel, wish: Wish) -> None:
+        """Subscribes without the checks of `subscribe`: to a public channel, or to one of a caller that was checked."""
+        self.unsubscribe(place)
+        outlet, tell_stale = self.client.outlet, self.client.tell_stale
+        self._desk.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))
+        self._subscriptions[place] = self._desk.delivery.subscribe(outlet, channel, *wish)
+
+    def unsubscribe(self, place: Place) -> int | None:
+        subscription = self._subscriptions.pop(place, None)
+        if subscription is None:
+            return None
+        self._desk.delivery.unsubscribe(subscription)
+        return subscription.position

@@ -1,0 +1,32 @@
+"""Which requests are for this API, and who answers them."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from starlette.types import Receive, Scope, Send
+
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.doors.binance import streams, ws_api
+from raftbook.doors.binance.backend import Backend
+from raftbook.doors.binance.http_api import HttpApi, refusal
+from raftbook.server.conversation import Upgrade, is_handshake
+from raftbook.server.entrance import Door
+
+_PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
+
+
+def binance_door(desk: NodeDesk) -> Door:
+    backend = Backend(desk)
+    http_api, market_streams = HttpApi(backend), streams.Streams(backend)
+
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        if is_handshake(scope) and scope["path"] == ws_api.PATH:
+            await Upgrade(partial(ws_api.ApiSession, backend, scope))(scope, receive, send)
+        elif is_handshake(scope) and f"{scope['path']}/".startswith(streams.PATHS):
+            await Upgrade(partial(streams.StreamSession, market_streams, backend, scope))(scope, receive, send)
+        else:
+            await http_api(scope, receive, send)
+
+    return Door(_PATHS, serve, [*http_api.routes.values()], refusal)

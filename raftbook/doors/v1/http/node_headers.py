@@ -1,0 +1,90 @@
+"""The headers in which a node says who it is, and those in which a client says which cluster it means."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import quote
+
+from starlette.datastructures import Headers
+from starlette.types import ASGIApp, Scope
+
+from raftbook.errors import NotReadyError, ProblemError
+from raftbook.node.service import NodeService
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
+from raftbook.server.formats.problems import STALE_HEADER, problem_of
+from raftbook.server.middleware import AnswerHeaders, Checked
+
+_ABOUT_THE_NODE: Final = ("/healthz", "/readyz", "/v1/node")
+_MARKET_PATHS: Final = (
+    "/v1/accounts/",
+    "/v1/assets",
+    "/v1/balances",
+    "/v1/book/",
+    "/v1/candles",
+    "/v1/fills",
+    "/v1/instruments",
+    "/v1/orders",
+    "/v1/tickers",
+    "/v1/trades",
+    "/v1/transfers",
+)
+"""Answers about the node itself and its cluster are never out of date."""
+
+
+def with_node_headers(service: NodeService, app: ASGIApp) -> ASGIApp:
+    cluster = quote(service.config.cluster.name)
+
+    def name_node(_: Scope) -> dict[str, str]:
+        """The node and its start, which clients include in signatures, and the cluster."""
+        headers = {NODE_HEADER: service.origin, CLUSTER_HEADER: cluster}
+        if (cluster_id := service.cluster_id) is not None:
+            headers[CLUSTER_ID_HEADER] = cluster_id
+        return headers
+
+    def tell_state(scope: Scope) -> dict[str, str]:
+        headers = {LOG_TIME_HEADER: str(service.log_time_now)}
+        is_market_read = scope["method"] != "POST" and scope["path"].startswith(_MARKET_PATHS)
+        if is_market_read and (since := service.stale_since) is not None:
+            headers[STALE_HEADER] = str(since)
+        return headers
+
+    def check_cluster(scope: Scope) -> None:
+        """A client may try an old address again, where another cluster runs now."""
+        headers = Headers(scope=scope)
+        expected = headers.get(CLUSTER_HEADER)
+        if expected not in (None, cluster):
+            detail = (
+                f"this node belongs to cluster {cluster}, and the request is for cluster {expected}; nothing was done; "
+                "check the address"
+            )
+            raise ProblemError(421, "wrong_cluster", detail)
+        if (expected_id := headers.get(CLUSTER_ID_HEADER)) is not None:
+            _check_cluster_id(service, expected_id, scope["path"])
+
+    return AnswerHeaders(Checked(AnswerHeaders(app, tell_state), check_cluster), name_node)
+
+
+def _check_cluster_id(service: NodeService, expected_id: str, path: str) -> None:
+    """A node that knows no id may belong to any cluster. So it answers only health and status requests."""
+    cluster_id, expected_id = service.cluster_id, expected_id[:64]
+    if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):
+        return
+    if cluster_id is None:
+        detail = (
+            f"the request is for the cluster with the id {expected_id}, and this node does not know the id of its "
+            "cluster yet; nothing was done; use another node"
+        )
+        raise problem_of(NotReadyError(detail))
+    is_successor = expected_id in service.earlier_cluster_ids
+    if is_successor:
+        detail = (
+            f"this cluster has the id {cluster_id}, and was recovered or restored from the one that the request is for "
+            f"({expected_id}); nothing was done. It may lack the latest orders and trades: connect anew, and read your "
+            "orders and balances again"
+        )
+    else:
+        detail = (
+            f"this node belongs to the cluster with the id {cluster_id}, and the request is for {expected_id}, from "
+            "which it was not recovered or restored; nothing was done; check the address"
+        )
+    raise ProblemError(421, "wrong_cluster", detail, members={"cluster_id": cluster_id, "is_successor": is_successor})

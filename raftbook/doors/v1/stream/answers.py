@@ -1,0 +1,57 @@
+"""The answers to commands, as frames."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from librt.strings import BytesWriter
+from msgspec import Raw
+
+from raftbook.desk.disclosure import ReportWriter
+from raftbook.desk.feeds.outlet import Outlet
+from raftbook.desk.request import Request
+from raftbook.server.formats.frames import Encoding, begin_text_frame, end_text_frame
+from raftbook.server.formats.problems import problem_json, unexpected
+
+_CLOSING_BRACE: Final = 125
+
+
+class CborId(NamedTuple):
+    """The label of a command that came in CBOR. That of a command in JSON is the text of its `request_id`."""
+
+    request_id: object
+
+
+def write_answers(requests: Sequence[Request], writer: ReportWriter, outlet: Outlet) -> None:
+    """Writes them all at once."""
+    out = BytesWriter()
+    for request in requests:
+        try:
+            outlet.queue(_frame(request, writer, out))
+        except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
+            outlet.queue(_frame_with(request.label, "error", problem_json(unexpected(error))))
+    outlet.flush()
+
+
+def _frame(request: Request, writer: ReportWriter, out: BytesWriter) -> bytes:
+    label, report = request.label, request.report
+    if report is None:
+        assert request.problem is not None, "an answer is a report or a problem"
+        return _frame_with(label, "error", problem_json(request.problem))
+    if not isinstance(label, bytes):
+        return _frame_with(label, "report", writer.json(report))
+    begin_text_frame(out)
+    out.write(b'{"request_id":')
+    out.write(label)
+    out.write(b',"report":')
+    writer.write(out, report)
+    out.append(_CLOSING_BRACE)
+    return end_text_frame(out)
+
+
+def _frame_with(label: object, name: str, value: object) -> bytes:
+    if isinstance(label, bytes):
+        return Encoding.JSON.frame({"request_id": Raw(label), name: value})
+    assert isinstance(label, CborId)
+    return Encoding.CBOR.frame({"request_id": label.request_id, name: value})

@@ -1,0 +1,38 @@
+"""Finds the names that a user may have meant. Pure."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final
+
+from raftbook.errors import ProblemError
+
+MOST_COMPARED: Final = 64
+"""How many names are compared at most, since each may take 50 µs of the loop, and any client can cause this."""
+
+
+def nearest(name: str, known: Iterable[str]) -> list[str]:
+    """Up to three of `known` that look like `name`, best first. O(known), and at most MOST_COMPARED comparisons."""
+    wanted = name[:64].casefold()
+    folded: dict[str, list[str]] = {}
+    for candidate in known:
+        folded.setdefault(candidate.casefold(), []).append(candidate)
+    compared: Iterable[str] = folded
+    if len(folded) > MOST_COMPARED:
+        compared = islice((candidate for candidate in folded if candidate[:1] == wanted[:1]), MOST_COMPARED)
+    matches = difflib.get_close_matches(wanted, list(compared), n=3, cutoff=0.5)
+    return [candidate for match in matches for candidate in folded[match]][:3]
+
+
+def check_symbol(symbol: str, known: Iterable[str]) -> None:
+    """Raises a 404 problem with similar symbols if `known` does not have it. A look-up in `known` must be O(1)."""
+    check_known("instrument", symbol, known, "unknown_symbol")
+
+
+def check_known(noun: str, name: str, known: Iterable[str], code: str) -> None:
+    if name not in known:
+        near = nearest(name, known)
+        hint = f"did you mean {' or '.join(near)}?" if near else f"GET /v1/{noun}s lists all {noun}s"
+        raise ProblemError(404, code, f"there is no {noun} {name}; {hint}", members={"near": near})

@@ -1,0 +1,34 @@
+"""The doors of a node, at its desk."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+from functools import partial
+
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.doors.binance.door import binance_door
+from raftbook.doors.callers import admit
+from raftbook.doors.v1.door import door_of_node
+from raftbook.node.service import NodeService
+from raftbook.server.entrance import Entrance
+from raftbook.server.figures import RequestCounts, ServerFigures
+from raftbook.server.origins import AllowedOrigins
+from raftbook.server.server import BoundedServer
+
+
+class NodeApp(Entrance):
+    """It runs in the loop of `service`. `server` returns the figures of the server that runs it."""
+
+    def __init__(self, service: NodeService, server: Callable[[], ServerFigures] = ServerFigures) -> None:
+        config, counts = service.config, RequestCounts()
+        self.desk = desk = NodeDesk(service)
+        doors = [binance_door(desk)] if config.binance.enabled else []
+        doors.append(door_of_node(desk, service, counts.collect, lambda: server().collect()))
+        own_address = config.node(service.node_id).api_address
+        origins = AllowedOrigins(lambda: service.nodes.api_addresses, own_address, config.security.allowed_origins)
+        super().__init__(doors, partial(admit, desk), origins, counts, config.security.trusted_proxies)
+
+
+def server_of(service: NodeService, tls: ssl.SSLContext | None = None) -> BoundedServer:
+    return BoundedServer(partial(NodeApp, service), service.config.limits, tls=tls)

@@ -1,0 +1,80 @@
+"""What the server and a door know of each other on a WebSocket.
+
+A handshake is an HTTP request like all others, so it passes the same checks. A door accepts it by answering `Upgrade`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Sequence
+from http import HTTPStatus
+from typing import Final, Protocol
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+IS_HANDSHAKE: Final = "raftbook.is_handshake"
+"""The server sets this key in the scope of a request for a WebSocket."""
+
+GOING_AWAY: Final = 1001
+INVALID_TEXT: Final = 1007
+POLICY_VIOLATION: Final = 1008
+MESSAGE_TOO_BIG: Final = 1009
+INTERNAL_ERROR: Final = 1011
+TRY_AGAIN_LATER: Final = 1013
+
+
+class Socket(Protocol):
+    """The server's side of a connection."""
+
+    @property
+    def is_open(self) -> bool: ...
+    @property
+    def is_listening(self) -> bool:
+        """False while the client does not read its answers, during `hold`, and after the end."""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the client waits for an answer."""
+
+    @property
+    def buffered_bytes(self) -> int: ...
+    def write_frames(self, frames: bytes) -> None: ...
+    def end(self, code: int, reason: str) -> None: ...
+    def hold(self, work: Coroutine[None, None, None]) -> None:
+        """Runs `work`. Later messages wait until it is done."""
+
+
+class Conversation(Protocol):
+    """A door's side of a connection."""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the client waits for an answer. A server that shuts down waits for it too."""
+
+    def take(self, messages: Sequence[bytes], is_text: bool) -> int:
+        """Takes the first message, and the next ones while the socket is listening. Returns how many it took."""
+
+    def leave(self) -> None:
+        """Tells the client that the server shuts down."""
+
+    async def closed(self) -> None:
+        """Called once, after the last message."""
+
+
+Begin = Callable[[Socket], Conversation]
+
+
+def is_handshake(scope: Scope) -> bool:
+    return IS_HANDSHAKE in scope
+
+
+class Upgrade(Response):
+    """Accepts a handshake. The server calls `begin` once it has answered it."""
+
+    def __init__(self, begin: Begin) -> None:
+        super().__init__(status_code=HTTPStatus.SWITCHING_PROTOCOLS)
+        self._begin = begin
+
+    async def __call__(self, scope: Scope, _: Receive, send: Send) -> None:
+        assert is_handshake(scope)
+        await send({"type": "http.response.start", "status": self.status_code, "headers": [], "begin": self._begin})
