@@ -13,7 +13,7 @@ from websockets.exceptions import ConnectionClosed
 
 from raftbook.desk.feeds import staleness
 from raftbook.doors.binance.account_events import AccountEvents
-from raftbook.doors.binance.shapes import order_status
+from raftbook.doors.binance.common.shapes import order_status
 from raftbook.doors.binance.websocket import MessageSession
 from raftbook.doors.binance.ws_api import PATH
 from raftbook.simulation.workload import OrderFlow

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.doors.binance.errors import fault_of
+from raftbook.doors.binance.common.errors import fault_of
 from raftbook.errors import NoQuorumError, NotHeldError, NotReadyError, StorageFullError
 from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done, refused
@@ -225,7 +225,7 @@ async def test_a_closed_market_takes_nothing(alice, direct):
 
 
 async def test_an_order_whose_outcome_is_unknown_is_said_to_be_so(alice, monkeypatch):
-    monkeypatch.setattr("raftbook.doors.binance.orders.TIMEOUT_S", 0.01)
+    monkeypatch.setattr("raftbook.doors.binance.handlers.orders.TIMEOUT_S", 0.01)
     alice.service.stall()
     response = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=1)
     status, code, msg = refused(response)

@@ -49,7 +49,7 @@ def enter(request, monkeypatch):
 
     @asynccontextmanager
     async def enter(key=ALICE, wait_s=30.0, **limits):
-        monkeypatch.setattr("raftbook.doors.binance.orders.TIMEOUT_S", wait_s)
+        monkeypatch.setattr("raftbook.doors.binance.handlers.orders.TIMEOUT_S", wait_s)
         service = await node_with(config_with_keys(**limits), *KEYS)
         async with serve(with_binance(service)) as url, request.param.open(url, service, key, wait_s) as door:
             yield service, door

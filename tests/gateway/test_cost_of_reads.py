@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import httpx
 import pytest
 
-from raftbook.doors.binance.requests import REQUESTS
+from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, market_channel
 from raftbook.json_format import command_from_json, dumps

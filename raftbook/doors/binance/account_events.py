@@ -14,9 +14,9 @@ import msgspec
 
 from raftbook.desk.order_pasts import acceptance_times
 from raftbook.desk.reads import Reads
-from raftbook.doors.binance import shapes
-from raftbook.doors.binance.calls import is_listed
-from raftbook.doors.binance.shapes import MILLISECOND_NS, notional
+from raftbook.doors.binance.common import shapes
+from raftbook.doors.binance.common.calls import is_listed
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS, notional
 from raftbook.errors import NotReadyError
 from raftbook.feed import Feed, Message
 from raftbook.feed.feed import FeedEntry

@@ -9,7 +9,7 @@ from starlette.types import Receive, Scope, Send
 
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.binance import streams, ws_api
-from raftbook.doors.binance.backend import Backend
+from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.binance.http_api import HttpApi, refusal
 from raftbook.server.conversation import Upgrade, is_handshake
 from raftbook.server.entrance import Door

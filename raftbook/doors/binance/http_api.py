@@ -15,9 +15,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftbook.doors.binance.backend import Backend
-from raftbook.doors.binance.errors import REPEATED, UNSUPPORTED, BinanceError, fault_of
-from raftbook.doors.binance.requests import REQUESTS
+from raftbook.doors.binance.common.backend import Backend
+from raftbook.doors.binance.common.errors import REPEATED, UNSUPPORTED, BinanceError, fault_of
+from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.callers import caller_of, keep_caller
 from raftbook.json_format import dumps
 from raftbook.server.formats.bodies import read_body

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from raftbook.desk.caller import Caller, Rules
 from raftbook.desk.reads import Reads
-from raftbook.doors.binance.backend import Backend
-from raftbook.doors.binance.calls import Call, is_listed
-from raftbook.doors.binance.market import day_tickers, every_candle, klines
-from raftbook.doors.binance.shapes import MILLISECOND_NS, aggregate_trade_to_json, candle_to_json
+from raftbook.doors.binance.common.backend import Backend
+from raftbook.doors.binance.common.calls import Call, is_listed
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS, aggregate_trade_to_json, candle_to_json
+from raftbook.doors.binance.handlers.market import day_tickers, every_candle, klines
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.feed import Feed
 from raftbook.feed.channels import Snapshot

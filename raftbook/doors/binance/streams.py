@@ -13,10 +13,10 @@ from msgspec import Raw, ValidationError
 from starlette.types import Scope
 
 from raftbook.desk.desk import Wish
-from raftbook.doors.binance.backend import Backend
-from raftbook.doors.binance.errors import BinanceError, Fault, fault_of
+from raftbook.doors.binance.common.backend import Backend
+from raftbook.doors.binance.common.errors import BinanceError, Fault, fault_of
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.market_streams import NOTHING, Changes, Timed, refresh, stream_of
-from raftbook.doors.binance.shapes import MILLISECOND_NS
 from raftbook.doors.binance.websocket import Message, MessageId, MessageSession
 from raftbook.errors import NotReadyError
 from raftbook.json_format import Json

@@ -12,7 +12,7 @@ from starlette.types import Scope
 from raftbook.desk.caller import Caller
 from raftbook.desk.desk import Client
 from raftbook.desk.node_desk import NodeVisit
-from raftbook.doors.binance.backend import Backend
+from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.callers import caller_of
 from raftbook.doors.session import Session
 from raftbook.server.conversation import Socket

@@ -18,11 +18,11 @@ from raftbook.desk.caller import Caller
 from raftbook.desk.desk import Wish
 from raftbook.desk.feeds.outlet import FELL_BEHIND
 from raftbook.doors.binance.account_events import AccountEvents
-from raftbook.doors.binance.backend import Backend
-from raftbook.doors.binance.calls import FLAG, NUMBER, Request, Signer
-from raftbook.doors.binance.errors import MALFORMED, UNREAD, UNSUPPORTED, BinanceError, fault_of
-from raftbook.doors.binance.requests import REQUESTS
-from raftbook.doors.binance.shapes import MILLISECOND_NS, rate_limits_to_json
+from raftbook.doors.binance.common.backend import Backend
+from raftbook.doors.binance.common.calls import FLAG, NUMBER, Request, Signer
+from raftbook.doors.binance.common.errors import MALFORMED, UNREAD, UNSUPPORTED, BinanceError, fault_of
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS, rate_limits_to_json
+from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.binance.websocket import Message, MessageId, MessageSession
 from raftbook.errors import BusyError, ProblemError
 from raftbook.json_format import Json

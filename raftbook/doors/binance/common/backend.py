@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
-from raftbook.doors.binance.calls import Call, Counts, Request, Signer
-from raftbook.doors.binance.keys import Signatures
+from raftbook.doors.binance.common.calls import Call, Counts, Request, Signer
+from raftbook.doors.binance.common.keys import Signatures
 from raftbook.server.formats.media_types import JSON
 
 

@@ -10,10 +10,10 @@ from functools import reduce
 from itertools import islice
 from typing import Any, Final, Literal
 
-from raftbook.doors.binance import shapes
-from raftbook.doors.binance.calls import TIMEOUT_S, Call, is_listed, no_such_symbol
-from raftbook.doors.binance.errors import BAD_COMBINATION, INVALID_INTERVAL, BinanceError
-from raftbook.doors.binance.shapes import MILLISECOND_NS, candle_to_json, flat_candle
+from raftbook.doors.binance.common import shapes
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed, no_such_symbol
+from raftbook.doors.binance.common.errors import BAD_COMBINATION, INVALID_INTERVAL, BinanceError
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS, candle_to_json, flat_candle
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.history.questions import Answer, Candles, Days, Find, FindCandles, FindDays, Page

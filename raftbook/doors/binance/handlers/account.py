@@ -9,11 +9,11 @@ from typing import Final
 
 from raftbook.desk.order_pasts import KnownOrder, acceptance_times, ended_orders, known_orders
 from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
-from raftbook.doors.binance import shapes
-from raftbook.doors.binance.calls import TIMEOUT_S, Call, is_listed
-from raftbook.doors.binance.errors import MALFORMED, UNKNOWN_ORDER, BinanceError
-from raftbook.doors.binance.market import find_trades, named_instruments
-from raftbook.doors.binance.shapes import MILLISECOND_NS
+from raftbook.doors.binance.common import shapes
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
+from raftbook.doors.binance.common.errors import MALFORMED, UNKNOWN_ORDER, BinanceError
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.doors.binance.handlers.market import find_trades, named_instruments
 from raftbook.engine.state.listing import Fees
 from raftbook.history.questions import TAKER, Answer, Find, Page
 from raftbook.json_format import Json, decimal_text

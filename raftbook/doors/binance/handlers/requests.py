@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook.doors.binance import account, market, orders
-from raftbook.doors.binance.calls import (
+from raftbook.doors.binance.common.calls import (
     AMOUNT,
     FLAG,
     NOT_OFFERED,
@@ -20,7 +19,8 @@ from raftbook.doors.binance.calls import (
     up_to,
     word_of,
 )
-from raftbook.doors.binance.shapes import PREVENTIONS, SIDES
+from raftbook.doors.binance.common.shapes import PREVENTIONS, SIDES
+from raftbook.doors.binance.handlers import account, market, orders
 from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, Role, TimeInForce
 
 _KLINES: Final = {

@@ -6,10 +6,9 @@ from collections.abc import Awaitable, Mapping
 from typing import Final, NamedTuple
 
 from raftbook.desk.order_pasts import known_orders
-from raftbook.doors.binance import shapes
-from raftbook.doors.binance.account import fees_of, fills, find_order, is_named
-from raftbook.doors.binance.calls import TIMEOUT_S, Call
-from raftbook.doors.binance.errors import (
+from raftbook.doors.binance.common import shapes
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call
+from raftbook.doors.binance.common.errors import (
     MALFORMED,
     NOT_CANCELED,
     NOT_CHANGED,
@@ -20,7 +19,8 @@ from raftbook.doors.binance.errors import (
     BinanceError,
     fault_of,
 )
-from raftbook.doors.binance.shapes import MILLISECOND_NS
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.doors.binance.handlers.account import fees_of, fills, find_order, is_named
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.json_format import Json, decimal_text
 from raftbook.server.formats.slices import Items

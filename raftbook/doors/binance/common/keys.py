@@ -14,8 +14,16 @@ from typing import Final
 
 from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
-from raftbook.doors.binance.calls import TIME, Signer, number
-from raftbook.doors.binance.errors import BAD_KEY, EARLY, LATE, MALFORMED, REFUSED_KEY, WRONG_SIGNATURE, BinanceError
+from raftbook.doors.binance.common.calls import TIME, Signer, number
+from raftbook.doors.binance.common.errors import (
+    BAD_KEY,
+    EARLY,
+    LATE,
+    MALFORMED,
+    REFUSED_KEY,
+    WRONG_SIGNATURE,
+    BinanceError,
+)
 from raftbook.security.hmac_secrets import is_signed, secret_of
 from raftbook.security.signing import verify_bytes
 from raftbook.vocabulary.records import KeyRecord

@@ -15,7 +15,14 @@ import msgspec
 from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.desk.reads import Reads
-from raftbook.doors.binance.errors import INVALID_SYMBOL, MALFORMED, NOT_REQUIRED, UNAVAILABLE, UNREAD, BinanceError
+from raftbook.doors.binance.common.errors import (
+    INVALID_SYMBOL,
+    MALFORMED,
+    NOT_REQUIRED,
+    UNAVAILABLE,
+    UNREAD,
+    BinanceError,
+)
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
