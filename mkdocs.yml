@@ -144,6 +144,7 @@ nav:
       - reference/errors.md
   - Inside:
       - architecture.md
+      - pysyncobj.md
       - simulator.md
       - benchmarks.md
       - comparison.md

@@ -223,7 +223,7 @@ class NoQuorumError(RaftbookError):
 
 
 class ProblemError(RaftbookError):
-    """An answer of the HTTP interface that is no success: the gateway raises it, the client raises it again.
+    """An answer of the HTTP interface that is no success: the server raises it, the client raises it again.
 
     `status` is the HTTP status, `code` the stable name to test for, `title` the same in words, `detail` what
     happened and what to do. `members` are the further members of the problem document, such as `field`, `near`

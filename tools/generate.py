@@ -18,7 +18,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import fields
 
-from raftbook.doors.v1.http import answers as gateway
+from raftbook.doors.v1.http import answers as http_answers
 from raftbook.json_format import answers
 from raftbook.vocabulary.types import EventKind, OrderStatus, OrderType, Role, Side, TimeInForce, TradingStatus
 
@@ -53,13 +53,13 @@ TYPES: Final[Mapping[str, Any]] = {
     "AccountFees": answers.AccountFees,
     "Asset": answers.Asset,
     "Balance": answers.Balance,
-    "ClusterNode": gateway.Peer,
-    "Cluster": gateway.Cluster,
-    "IndexedDigest": gateway.IndexedDigest,
-    "Node": gateway.Node,
-    "Day": gateway.Day,
-    "Ticker": gateway.Ticker,
-    "Tickers": gateway.Tickers,
+    "ClusterNode": http_answers.Peer,
+    "Cluster": http_answers.Cluster,
+    "IndexedDigest": http_answers.IndexedDigest,
+    "Node": http_answers.Node,
+    "Day": http_answers.Day,
+    "Ticker": http_answers.Ticker,
+    "Tickers": http_answers.Tickers,
 }
 
 IN_FEEDS: Final = "    previous_trade_id: NotRequired[int]"

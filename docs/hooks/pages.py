@@ -46,6 +46,7 @@ PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "docs/promises.md": "promises.md",
     "raftbook/ARCHITECTURE.md": "architecture.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
+    "raftbook/replication/PYSYNCOBJ.md": "pysyncobj.md",
     "raftbook/simulation/DESIGN.md": "simulator.md",
 }
 """Where on the site a file of the project stands, for the links between such files."""

@@ -243,7 +243,7 @@ class OrderEntry:
                 if report.execution is None:
                     request.problem = NotHeldError.of_report(report.origin, report.sequence)
                 else:
-                    request.report = with_canceled(report, request.canceled)
+                    request.report = with_canceled(report, request.canceled) if request.canceled else report
                 answered.append(request)
         if answered:
             self._answer(answered)

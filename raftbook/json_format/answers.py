@@ -1,6 +1,6 @@
 """The types of answers, for the OpenAPI document. Types of orders, events and records follow from the vocabulary.
 
-Nothing is encoded with these types. The tests of the gateway compare every answer with their schemas, which allow no
+Nothing is encoded with these types. The tests of the API compare every answer with their schemas, which allow no
 other fields.
 
 Prices and quantities are decimal strings with the decimals of the instrument, times nanoseconds since the epoch.

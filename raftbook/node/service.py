@@ -1,4 +1,4 @@
-"""A node put together: ordered log, intake, sequencer, replicated state, and what the gateway asks of them.
+"""A node put together: ordered log, intake, sequencer, replicated state, and what the desk asks of them.
 
 One asyncio loop runs all of it, and `_step` is its heartbeat: whenever something arrived, was synced or is due, the
 Raft node ticks, the leader packs what waits into entries (any other node sends it on to the leader), and the log
@@ -259,7 +259,7 @@ class NodeService:
         self._folder.wal.record_commit()
         await self._writer.close()
 
-    # What the gateway asks for.
+    # What the desk asks for.
 
     @property
     def state(self) -> StateMachine:

@@ -16,7 +16,7 @@
     storage/             the write-ahead log in segments of records, snapshots, and the room on the disk
     network/             messages, their frames, the connections to peers, and the id that binds them to a cluster
 
-Why so little of PySyncObj is used as it stands is told in raftbook/ARCHITECTURE.md.
+PYSYNCOBJ.md says why so little of PySyncObj is used as it stands.
 """
 
 from __future__ import annotations

@@ -151,7 +151,7 @@ class SimulatedClient:
 
 
 def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
-    """In the node's process: its gateway takes all of these commands, and numbers them from the result on, or none."""
+    """In the node's process: its desk takes all of these commands, and numbers them from the result on, or none."""
     node.checks.submissions += len(commands)
     try:
         return node.enter(commands)

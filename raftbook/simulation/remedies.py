@@ -48,7 +48,7 @@ MAX_SEEDS: Final = 300
 MAX_WORDS: Final = 120
 
 PYSYNCOBJ: Final = "PySyncObj"
-"""The remedy is for one of its faults; ARCHITECTURE.md has them."""
+"""The remedy is for one of its faults; replication/PYSYNCOBJ.md has them."""
 OWN: Final = "own"
 """The remedy is for something that raftbook itself must get right."""
 ACCIDENT: Final = "accident"

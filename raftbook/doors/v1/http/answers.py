@@ -1,4 +1,4 @@
-"""The types of documents that only the gateway writes. The other types are in json_format/answers.py."""
+"""The types of documents that only these endpoints write. The other types are in json_format/answers.py."""
 
 from __future__ import annotations
 
