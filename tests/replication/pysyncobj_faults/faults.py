@@ -20,9 +20,9 @@ class Fault(NamedTuple):
 
 
 _HERE = "replication/pysyncobj_faults"
-_LOG = "replication/test_write_ahead_log.py"
+_LOG = "replication/storage/test_write_ahead_log.py"
 _RAFT_NODE = "replication/test_raft_node.py"
-_TRANSPORT = "replication/test_transport.py"
+_TRANSPORT = "replication/network/test_transport.py"
 _CRASHES = "system/test_crashes.py"
 _PARTITIONS = "system/test_partitions.py"
 
@@ -52,7 +52,7 @@ FAULTS = (
         ("stock_replication.stale_acknowledgements",),
         (
             f"{_HERE}/test_replication.py::TestStaleAcknowledgements::test_raftbook_does_not",
-            "replication/test_frames.py::test_a_frame_of_another_connection_is_refused",
+            "replication/network/test_frames.py::test_a_frame_of_another_connection_is_refused",
         ),
     ),
     Fault(
@@ -63,7 +63,7 @@ FAULTS = (
             f"{_HERE}/test_storage.py::TestNoSync::test_raftbook_has_it_when_all_lose_their_power_at_once",
             f"{_RAFT_NODE}::TestReplication::test_nothing_is_committed_while_the_disks_of_a_majority_stall",
             f"{_RAFT_NODE}::TestReplication::test_nothing_is_committed_while_the_leaders_own_disk_stalls",
-            "replication/test_disk.py::test_only_fsync_syncs",
+            "replication/storage/test_disk.py::test_only_fsync_syncs",
         ),
     ),
     Fault(
@@ -87,7 +87,7 @@ FAULTS = (
         ("stock_storage.flipped_bit", "stock_storage.altered_dump"),
         (
             f"{_LOG}::test_every_single_flipped_bit_is_found_or_touches_only_the_last_mark",
-            "replication/test_snapshot_store.py::test_every_single_flipped_bit_and_every_cut_is_refused",
+            "replication/storage/test_snapshot_store.py::test_every_single_flipped_bit_and_every_cut_is_refused",
             "system/test_bad_start.py::test_a_log_with_a_flipped_byte_before_its_end",
         ),
     ),
@@ -103,7 +103,7 @@ FAULTS = (
         ("stock_storage.killed_while_compacting",),
         (
             f"{_HERE}/test_storage.py::TestCompaction::test_raftbook_loses_nothing_wherever_it_is_killed",
-            "replication/test_write_ahead_log_crashes.py::test_power_fails_after_every_single_operation",
+            "replication/storage/test_write_ahead_log_crashes.py::test_power_fails_after_every_single_operation",
             "system/test_catch_up.py::test_all_nodes_are_killed_while_they_compact_and_restarted_from_their_snapshots",
         ),
     ),
@@ -113,7 +113,7 @@ FAULTS = (
         ("stock_storage.full_disks_of_followers", "stock_storage.full_disk_of_memory_map"),
         (
             f"{_HERE}/test_storage.py::TestFullDisk::test_raftbook_promises_nothing_that_the_disk_did_not_take",
-            "replication/test_disk.py::test_a_full_disk_says_so",
+            "replication/storage/test_disk.py::test_a_full_disk_says_so",
             "node/test_storage.py::TestLogWriter::test_a_disk_that_fails_halts_the_node",
         ),
     ),
@@ -132,7 +132,7 @@ FAULTS = (
         ("stock_commands.raising_callback", "stock_commands.raising_command"),
         (
             f"{_HERE}/test_commands.py::TestExceptions::test_raftbook_hands_it_to_whoever_drives_the_node",
-            "node/test_runner.py::test_an_exception_in_a_callback_halts_the_node",
+            "process/test_runner.py::test_an_exception_in_a_callback_halts_the_node",
         ),
     ),
     Fault(
@@ -174,7 +174,7 @@ FAULTS = (
             f"{_HERE}/test_sockets.py::TestPickle::test_an_entry_of_every_kind_that_the_core_knows_is_passed_over_or_handed_on",
             f"{_HERE}/test_sockets.py::TestPickle::test_nothing_of_raftbook_unpickles_or_evaluates",
             f"{_TRANSPORT}::test_what_is_no_hello_is_cut_off_at_once",
-            "replication/test_messages.py::test_any_bytes_give_a_message_or_a_protocol_error",
+            "replication/network/test_messages.py::test_any_bytes_give_a_message_or_a_protocol_error",
         ),
     ),
     Fault(
@@ -182,7 +182,7 @@ FAULTS = (
         "a node is who it says it is, and so is an administrator",
         ("stock_sockets.self_declared_peer", "stock_sockets.served_strangers"),
         (
-            "replication/test_transport_tls.py::test_a_node_without_its_certificate_is_refused",
+            "replication/network/test_transport_tls.py::test_a_node_without_its_certificate_is_refused",
             f"{_TRANSPORT}::test_a_hello_that_does_not_fit_is_refused_with_the_reason",
             f"{_TRANSPORT}::test_a_hello_alone_does_not_connect",
         ),
@@ -202,7 +202,7 @@ FAULTS = (
         ("stock_sockets.no_descriptor_left",),
         (
             f"{_HERE}/test_sockets.py::TestConnections::test_raftbook_listens_on",
-            "node/test_runner.py::test_a_listener_that_is_out_of_descriptors_does_not",
+            "process/test_runner.py::test_a_listener_that_is_out_of_descriptors_does_not",
         ),
     ),
     Fault(

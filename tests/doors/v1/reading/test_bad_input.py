@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from raftbook.vocabulary.types import OrderType, SelfTradePrevention, Side, TimeInForce
-from tests.gateway.conftest import open_market
+from tests.doors.v1.conftest import open_market
 from tests.support.effort import tries
 from tests.support.sample_orders import order
 from tests.support.single_node import single_node
