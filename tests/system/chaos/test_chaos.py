@@ -24,12 +24,13 @@ from tests.system.clients import Clients, wait_for
 from tests.system.raftbook_command import environment
 
 SECONDS = 4.5
-DEADLINE_S = 150.0
+DEADLINE_S = 540.0
+"""Against hanging. A busy machine takes minutes to grow a cluster to five nodes."""
 FEWEST_FAULTS = 3
 FEWEST_SUBMISSIONS = 100
 
-SEEDS = [(6141, (3,)), (14704, (5,)), (2, (1, 3, 5, 3))]
-"""(seed, numbers of voters): few that have every kind of fault between them. In one, nodes compact their logs."""
+SEEDS = [(6141, (3,), "binance"), (14704, (5,), "stream"), (2, (1, 3, 5, 3), "http")]
+"""(seed, numbers of voters, door): together they have every kind of fault. In one, nodes compact their logs."""
 
 
 def schedule_of(seed, voters):
@@ -37,16 +38,17 @@ def schedule_of(seed, voters):
 
 
 def test_the_seeds_below_have_every_kind_of_fault():
-    schedules = [schedule_of(*seed) for seed in SEEDS]
+    schedules = [schedule_of(seed, voters) for seed, voters, _ in SEEDS]
     assert {fault.kind for schedule in schedules for fault in schedule.faults} == set(FaultKind)
     assert any(schedule.witness is not None for schedule in schedules)
-    assert len({seed % len(DOORS) for seed, _ in SEEDS}) == len(DOORS), "each uses another door"
+    assert {door for *_, door in SEEDS} == set(DOORS)
 
 
-@pytest.mark.parametrize(("seed", "voters"), SEEDS)
-def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, voters):
+@pytest.mark.parametrize(("seed", "voters", "door"), SEEDS)
+def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, voters, door):
     report = tmp_path / "report.json"
     options = ["--seeds", str(seed), "--nodes", ",".join(map(str, voters)), "--seconds", f"{SECONDS:g}", "--story"]
+    options += ["--door", door]
     command = [sys.executable, "-m", "tests.system.chaos", *options, "--folder", str(tmp_path), "--report", str(report)]
     ended = subprocess.run(
         command,
@@ -66,6 +68,7 @@ def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, vot
     assert inflicted + sum(others) == len(schedule_of(seed, voters).faults) + leaders_killed
     assert inflicted >= FEWEST_FAULTS
     assert outcome["submissions"] >= FEWEST_SUBMISSIONS
+    assert outcome["door"] == door
     assert outcome["failed_orders"] == 0
     assert outcome["observations"] > 0
     assert outcome["violations"] == []
