@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, final
 
-from librt.strings import BytesWriter, write_i32_be
+from librt.strings import BytesWriter, write_i16_be, write_i32_be
+from mypy_extensions import mypyc_attr
 
 from raftbook.engine.state.amounts import product_fits
 from raftbook.engine.state.listing import Balance, Fees
@@ -42,9 +43,9 @@ _FROZEN_FIELDS: Final = 19
 """The fields of an OrderState before its tail."""
 _HEAD: Final = array_head(_FROZEN_FIELDS)
 _TAIL_NAMES: Final = [field.name for field in TAIL]
-_BEFORE_TWO_NILS: Final = [bytes((word, NIL, NIL)) for word in range(0x80)]
-_AFTER_NIL: Final = [bytes((NIL, word)) for word in range(0x80)]
-"""A word is a number of one byte."""
+_AFTER_NIL: Final = (NIL - 0x100) << 8
+"""Two bytes as an integer with a sign: nil, and the byte that is added to this. Compiled, this is faster than bytes."""
+_TWO_NILS: Final = _AFTER_NIL + NIL
 
 
 @final
@@ -71,6 +72,7 @@ def tail_of(order: object) -> Tail | None:
 
 
 @final
+@mypyc_attr(acyclic=True)
 class Terms:
     """What an order asks for. `expire_time` is log time, ns.
 
@@ -333,9 +335,12 @@ class Order:
             write_integer(out, self.leaves_quantity)
             write_integer(out, self.notional)
         if self.stop_price == self.display_quantity == self.expire_time == NONE:
-            out.write(_BEFORE_TWO_NILS[self.status])
+            status: int = self.status
+            nil_and_mode: int = _AFTER_NIL + self.self_trade_prevention
+            out.append(status)
+            write_i16_be(out, _TWO_NILS)
             write_integer(out, self.leaves_quantity)
-            out.write(_AFTER_NIL[self.self_trade_prevention])
+            write_i16_be(out, nil_and_mode)
         else:
             write_integer(out, self.status)
             write_integer(out, self.stop_price)
