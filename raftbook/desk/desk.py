@@ -40,7 +40,7 @@ class Client(NamedTuple):
     """Since when prices may be out of date, or None if they are fresh again. With a symbol, it is only about that."""
 
 
-class Wish(NamedTuple):
+class SubscriptionOptions(NamedTuple):
     """How a subscriber wants its messages. Without `after`, the first one is a snapshot."""
 
     encoding: Encoding
@@ -84,6 +84,9 @@ class Desk(ABC):
 
 class Visit(ABC):
     """One connection. It ends when its key is revoked, and when it reads too slowly (feeds/outlet.py)."""
+
+    TAKES_COMMANDS = True
+    """Whether a door may read a Command itself, which is faster. Otherwise each must come from `command_of`."""
 
     def __init__(self, desk: Desk, caller: Caller, client: Client) -> None:
         self.caller = caller
@@ -130,6 +133,7 @@ class Visit(ABC):
         others: list[Request] = []
         for request in requests:
             try:
+                self.caller.check_has_key()
                 if len(allowed) >= room:
                     raise BusyError(
                         f"{self._limits.max_outstanding_per_connection} commands of this connection are waiting for an "
@@ -156,7 +160,7 @@ class Visit(ABC):
 
     # Feeds.
 
-    def subscribe(self, channel: Channel, wish: Wish) -> None:
+    def subscribe(self, channel: Channel, options: SubscriptionOptions) -> None:
         """Replaces an earlier subscription to the channel. Raises ProblemError."""
         self.caller.count_request()
         self.caller.check_role(Role.READ)
@@ -165,7 +169,7 @@ class Visit(ABC):
         place = self.place_of(channel)
         if place not in self.subscriptions:
             self.check_room(len(self.subscriptions))
-        self._subscribe(place, channel, wish)
+        self._subscribe(place, channel, options)
 
     def check_room(self, count: int, what: str = "subscriptions") -> None:
         """Raises a 429 problem if a connection with `count` of `what` may have no more."""
@@ -200,7 +204,7 @@ class Visit(ABC):
         """Returns the position of the subscriber, or None if there was no such subscription."""
 
     @abstractmethod
-    def _subscribe(self, place: Place, channel: Channel, wish: Wish) -> None: ...
+    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None: ...
 
     @abstractmethod
     def _enter(self, requests: Sequence[Request]) -> None: ...

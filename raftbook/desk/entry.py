@@ -145,9 +145,6 @@ class OrderEntry:
         return len(self._arrived) + self._waiting_count
 
     def enter(self, requests: Sequence[Request]) -> None:
-        if self._service.draining:
-            self._answer(refused(requests, draining_problem()))
-            return
         if not self._arrived:
             asyncio.get_running_loop().call_soon(self._hand_over)
         self._arrived.extend(requests)
@@ -168,6 +165,10 @@ class OrderEntry:
     def _hand_over(self) -> None:
         """Enters the commands before the first one that may have to wait, and begins to prepare that one."""
         if self._preparing is not None or not self._arrived:
+            return
+        if self._service.draining:
+            arrived, self._arrived = self._arrived, []
+            self._answer(refused(arrived, draining_problem()))
             return
         ready_count = 0
         if self._service.has_joined:

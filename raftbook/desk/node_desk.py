@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from raftbook.desk.caller import Caller, Rules
-from raftbook.desk.desk import Client, Desk, Place, Visit, Wish
+from raftbook.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.entry import OrderEntry, check_not_draining, submit
 from raftbook.desk.feeds.delivery import Delivery, MessageChannel, Subscription
@@ -162,19 +162,19 @@ class NodeVisit(Visit):
     def place_of(self, channel: Channel) -> Place:
         return channel.key[:2]
 
-    def _subscribe(self, place: Place, channel: Channel, wish: Wish) -> None:
+    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
         def fail(problem: Exception) -> None:
             self.unsubscribe(place)
-            wish.fail(problem)
+            options.fail(problem)
 
-        self.follow(place, channel, wish._replace(fail=fail))
+        self.follow(place, channel, options._replace(fail=fail))
 
-    def follow(self, place: Place, channel: MarketChannel | MessageChannel, wish: Wish) -> None:
+    def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:
         """Subscribes without the checks of `subscribe`: to a public channel, or to one of a caller that was checked."""
         self.unsubscribe(place)
         outlet, tell_stale = self.client.outlet, self.client.tell_stale
         self._desk.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))
-        self._subscriptions[place] = self._desk.delivery.subscribe(outlet, channel, *wish)
+        self._subscriptions[place] = self._desk.delivery.subscribe(outlet, channel, *options)
 
     def unsubscribe(self, place: Place) -> int | None:
         subscription = self._subscriptions.pop(place, None)

@@ -17,7 +17,7 @@ on.
 
 from __future__ import annotations
 
-from raftbook.feed.channels import AccountBalances, AccountOrders, Channel, MarketChannel, Message, market_channel
+from raftbook.feed.channels import AccountBalances, AccountOrders, Channel, MarketChannel, Message
 from raftbook.feed.feed import Feed
 
 __all__ = [
@@ -27,5 +27,4 @@ __all__ = [
     "Feed",
     "MarketChannel",
     "Message",
-    "market_channel",
 ]

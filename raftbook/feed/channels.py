@@ -123,11 +123,6 @@ _UPDATE_TO_JSON: Final[Mapping[str, Callable[..., Message]]] = {
 MARKET_CHANNELS: Final = (BOOK, LEVEL3, TRADES)
 
 
-def market_channel(name: str, symbol: str) -> MarketChannel:
-    """`name` is one of MARKET_CHANNELS."""
-    return MarketChannel(name, symbol)
-
-
 class AccountOrders(NamedTuple):
     """The orders of one account, of all symbols or of one; a position is a log index."""
 

@@ -126,7 +126,7 @@ def run(shards_file: str, listen_address: str, *, api_key: str | None = None) ->
 
 
 def checked_address(listen_address: str, security: SecurityConfig) -> tuple[str, int]:
-    """(host, port). ConfigError where it is none, or where others than those it is for could use the gateway there."""
+    """Returns (host, port). Raises ConfigError if the address is invalid, or if strangers could use the gateway."""
     address = parse_address(listen_address)
     if not is_loopback(address.host) and not (security.has_tls and security.require_client_certificates):
         raise ConfigError(

@@ -14,6 +14,7 @@ import structlog
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from raftbook.server.conversation import is_handshake
 from raftbook.server.figures import RequestCounts
 
 KEY_ID: Final = "raftbook.key_id"
@@ -46,6 +47,9 @@ class RequestLog:
         self._numbers = itertools.count(1)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if is_handshake(scope):  # The server logs it.
+            await self._app(scope, receive, send)
+            return
         began_at = self._clock()
         request_id = _given_id(scope) or f"{self._prefix}-{next(self._numbers)}"
         status = _NOT_ANSWERED

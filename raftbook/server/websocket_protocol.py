@@ -235,7 +235,7 @@ class NodeWebSocketProtocol(ClientConnection):
             return len(messages)
 
     def _take_frame(self, frame: Frame) -> None:
-        """One that the library has found right, and answered if it is a ping or a close frame."""
+        """The library has checked the frame. If it is a ping or a close frame, it has answered it too."""
         if not self._is_open or frame.opcode is Opcode.CLOSE:
             return
         if frame.opcode is Opcode.PING and self.buffered_bytes > MAX_PONG_BACKLOG_BYTES:

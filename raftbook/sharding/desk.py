@@ -17,10 +17,10 @@ from typing import Any, Literal, cast
 from raftbook.client import Feed, Session
 from raftbook.config.cluster import LimitsConfig
 from raftbook.desk.caller import Caller, Rules
-from raftbook.desk.desk import Client, Desk, Place, Visit, Wish
+from raftbook.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.request import SUBMISSION_WAIT_S, Request, refused
-from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.feed import AccountBalances, AccountOrders, Channel
 from raftbook.json_format import command_to_json, fields_from_json
 from raftbook.json_format.commands import json_from_fields
@@ -41,6 +41,8 @@ class ShardDesk(Desk):
 
 
 class _ShardVisit(Visit):
+    TAKES_COMMANDS = False
+
     def __init__(self, desk: ShardDesk, caller: Caller, client: Client) -> None:
         super().__init__(desk, caller, client)
         self._shards = desk.shards
@@ -48,14 +50,15 @@ class _ShardVisit(Visit):
         self._open = AsyncExitStack()
         self._tasks: set[asyncio.Task[None]] = set()
         """Those that send commands, and close feeds."""
-        self._unsent: deque[Request] = deque()
+        self._unsent: deque[tuple[Request, float]] = deque()
+        """Each with the time of the loop at which it came."""
         self._outstanding = 0
         self._answered: list[Request] = []
         self._new_orders: dict[OrderName, str] = {}
         """Those without an answer, so that no shard can be asked for them."""
         self._feeds: dict[Place, tuple[Feed, asyncio.Task[None]]] = {}
         self._stale_symbols: set[str] = set()
-        """Those of which the client was told so."""
+        """The client was told that these are stale."""
 
     def _keep(self, task: asyncio.Task[None]) -> None:
         self._tasks.add(task)
@@ -81,24 +84,28 @@ class _ShardVisit(Visit):
     def _enter(self, requests: Sequence[Request]) -> None:
         if not self._unsent:
             self._keep(asyncio.create_task(self._send_all()))
-        self._unsent += requests
+        now = asyncio.get_running_loop().time()
+        self._unsent += [(request, now) for request in requests]
         self._outstanding += len(requests)
 
     async def _send_all(self) -> None:
         """One after the other: a command may have to wait until its order is found, or its shard is connected."""
         while self._unsent:
-            request = self._unsent[0]
+            request, came_at = self._unsent[0]
             try:
-                await self._send(request)
+                await self._send(request, came_at)
             except Exception as error:  # noqa: BLE001 (it is the answer)
                 self._answer_soon(*refused([request], error))
             self._unsent.popleft()
 
-    async def _send(self, request: Request) -> None:
-        routed = request.command
-        if not isinstance(routed, Routed):
-            routed = self._shards.map.route(command_to_json(routed))
-        routed = await self._shards.placed(routed, self._new_orders)
+    async def _send(self, request: Request, came_at: float) -> None:
+        # A command is valid from when it is sent on. Without this check, an old order could trade much later.
+        if asyncio.get_running_loop().time() - came_at > SUBMISSION_WAIT_S:
+            raise BusyError(
+                f"the command waited more than {SUBMISSION_WAIT_S:g} s for earlier ones of this connection, whose "
+                "shard does not answer; nothing was taken"
+            )
+        routed = await self._shards.placed(request.command, self._new_orders)
         sessions = [await self._session(shard) for shard in routed.shards]
         # A client that asks for "pending" gets its answer as soon as there is one, at the latest when others do.
         answers = [session.send(routed.document, wait_s=request.wait_s or SUBMISSION_WAIT_S) for session in sessions]
@@ -169,7 +176,7 @@ class _ShardVisit(Visit):
     def place_of(self, channel: Channel) -> Place:
         return channel.key
 
-    def _subscribe(self, place: Place, channel: Channel, wish: Wish) -> None:
+    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
         if isinstance(channel, AccountBalances):
             detail = "each shard has balances of its own; subscribe at a node of the shard, or read GET /v1/balances"
             raise ProblemError(403, "not_across_shards", detail)
@@ -179,26 +186,26 @@ class _ShardVisit(Visit):
         upstream = self._shards.upstreams[self._shards.map.shard_of(symbol)]
         self.unsubscribe(place)
         if isinstance(channel, AccountOrders):
-            feed = upstream.client.own_orders(channel.account, symbol=symbol, from_sequence=wish.after)
+            feed = upstream.client.own_orders(channel.account, symbol=symbol, from_sequence=options.after)
         else:
             feed = upstream.client.feed(
                 cast("Literal['book', 'l3', 'trades']", channel.name),
                 symbol,
-                from_sequence=wish.after,
-                interval_ms=round(1000 * wish.interval_s) or None,
+                from_sequence=options.after,
+                interval_ms=round(1000 * options.interval_s) or None,
             )
         feed.notify_staleness(partial(self._tell_staleness, symbol))
-        self._feeds[place] = feed, asyncio.create_task(self._follow(place, upstream.name, feed, wish), name="feed")
+        self._feeds[place] = feed, asyncio.create_task(self._follow(place, upstream.name, feed, options), name="feed")
 
-    async def _follow(self, place: Place, shard: str, feed: Feed, wish: Wish) -> None:
+    async def _follow(self, place: Place, shard: str, feed: Feed, options: SubscriptionOptions) -> None:
         try:
             async for message in feed:
                 if self._stale_symbols:
                     self._tell_staleness(place[-1])
-                self.client.outlet.say_soon({**message}, wish.encoding)
+                self.client.outlet.say_soon({**message}, options.encoding)
         except Exception as error:  # noqa: BLE001 (told by `fail`)
             del self._feeds[place]
-            wish.fail(problem_from(shard, error) if isinstance(error, RaftbookError) else error)
+            options.fail(problem_from(shard, error) if isinstance(error, RaftbookError) else error)
 
     def _tell_staleness(self, symbol: str) -> None:
         """Tells the client when a feed of the symbol goes stale, and when all are fresh again. Other shards go on."""

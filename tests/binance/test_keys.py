@@ -76,6 +76,13 @@ async def test_a_wrong_signature_is_refused(alice):
     assert alice.service.state.exchange.orders() == []
 
 
+async def test_a_node_that_may_be_behind_does_not_refuse_an_unknown_key_for_good(client, service):
+    newcomer = Trader(client, service, key_of(Role.TRADE, "newkey01"))
+    assert refused(await newcomer.ask("GET", "account")) == REFUSED_KEY
+    service.stale_since = 1
+    assert refused(await newcomer.ask("GET", "account"))[:2] == (503, -1001)
+
+
 async def test_an_hmac_secret_signs_as_well(alice, service, client):
     new = key_of(Role.TRADE, "newkey01")
     service.execute(creation_of(new, "alice"))

@@ -8,7 +8,7 @@ import pytest
 
 from raftbook.client import Level, LocalBook
 from raftbook.errors import SequenceGapError
-from raftbook.feed import Feed, market_channel
+from raftbook.feed import Feed, MarketChannel
 from raftbook.json_format import command_from_fields
 from raftbook.json_format.market import book_update_to_json, level3_update_to_json
 from raftbook.simulation.workload import OrderFlow
@@ -20,7 +20,7 @@ from tests.support.sample_orders import ACME
 
 
 def snapshot_of(feed, channel):
-    message, lists = market_channel(channel, "ACME").snapshot(feed)
+    message, lists = MarketChannel(channel, "ACME").snapshot(feed)
     return message | {name: list(map(to_json, values)) for name, (values, to_json) in lists.items()}
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.v1.http.endpoint import EndpointRoute
-from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, market_channel
+from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
 from raftbook.json_format import command_from_json, dumps
 from raftbook.vocabulary.types import NEWEST_LEVEL, Role
 from tests.binance.signing import Trader
@@ -172,7 +172,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
                 status = 404 if path in UNKNOWN else 409 if path.endswith(REFUSED) else 200
                 assert answer.status_code == status, f"{target}: {answer.text}"
                 work.answer_bytes = len(answer.content)
-    channels = [market_channel(name, "S0") for name in MARKET_CHANNELS]
+    channels = [MarketChannel(name, "S0") for name in MARKET_CHANNELS]
     for channel in (*channels, AccountOrders("alice"), AccountBalances("bob")):
         with counted(works, f"channel {channel.key[0]}") as work:
             message, lists = channel.snapshot(service.feed)

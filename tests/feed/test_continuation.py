@@ -14,7 +14,7 @@ import pytest
 
 from raftbook.desk.feeds.delivery import Block, Group
 from raftbook.engine import Entry, Exchange, Run, Trade
-from raftbook.feed import AccountOrders, Feed, market_channel
+from raftbook.feed import AccountOrders, Feed, MarketChannel
 from raftbook.json_format import decimal_text
 from raftbook.json_format.market import public_trade_to_json
 from raftbook.server.formats.frames import Encoding
@@ -105,7 +105,7 @@ def subscribers(numbers: Random) -> list[Subscriber]:
             for encoding in Encoding:
                 for interval_s in (0.0, 0.1):
                     laziness = numbers.choice((0.0, 0.5, 0.9))
-                    channel = market_channel(name, symbol)
+                    channel = MarketChannel(name, symbol)
                     found.append(Subscriber(channel, follower(), encoding, interval_s, laziness))
     for account in ACCOUNTS:
         laziness = numbers.choice((0.0, 0.5, 0.9))
@@ -225,7 +225,7 @@ def test_a_position_that_is_held_is_continued_by_any_node_with_the_same_messages
     numbers = Random("every position")
     flow = DenseFlow(numbers)
     at_once, unheard = nodes = Node(StateMachine(), ALL_EVENTS), Node(StateMachine(), ALL_EVENTS)
-    channels = [market_channel(name, symbol) for name in ("book", "l3", "trades") for symbol in SYMBOLS]
+    channels = [MarketChannel(name, symbol) for name in ("book", "l3", "trades") for symbol in SYMBOLS]
     now, submitted, commands = flow.first_moment, 0, flow.instruments()
     for index in range(1, 120):
         entry = Entry(now, (Run("test", submitted + 1, commands),) if commands else ())

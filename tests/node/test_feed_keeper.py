@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from raftbook.feed import market_channel
+from raftbook.feed import MarketChannel
 from raftbook.json_format import command_from_fields
 from raftbook.node.feed_keeper import FeedKeeper
 from raftbook.state_machine import StateMachine
@@ -57,7 +57,7 @@ async def test_the_feed_goes_on_with_the_state_of_a_snapshot():
     states.append(await state_with_a_bid())
     keeper.restored()
     assert (keeper.feed.index, keeper.feed.sequence("ACME")) == (2, 2)
-    assert market_channel("l3", "ACME").snapshot(keeper.feed).lists["bids"].values == [(1, 10025, 5)]
+    assert MarketChannel("l3", "ACME").snapshot(keeper.feed).lists["bids"].values == [(1, 10025, 5)]
 
 
 async def state_with_a_bid() -> StateMachine:

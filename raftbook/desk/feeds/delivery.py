@@ -90,6 +90,7 @@ class Group:
         """Subscriptions with a timer wait for updates to be made, the others for a snapshot."""
         self.writing: tuple[int, Generator[None, None, Block]] | None = None
         """The snapshot that is being written for them: its position, and the generator that writes it."""
+        self._made_up_to = 0
         self._latest: tuple[int, int, Block] | None = None
         self._snapshot: tuple[int, Block] | None = None
 
@@ -104,6 +105,14 @@ class Group:
         block = Block(frames, 1, is_snapshot=True)
         self._snapshot = (head, block)
         return block
+
+    def make_updates(self, feed: Feed, head: int) -> None:
+        """Makes updates while their interval lasts. To make all at its end would hold up the loop."""
+        channel = self.channel
+        if isinstance(channel, MarketChannel) and feed.make_updates_after(
+            channel.symbol, max(self.head, self._made_up_to)
+        ):
+            self._made_up_to = head
 
     def block_after(self, feed: Feed, position: int) -> Block | None:
         """All updates after `position`, or None if the feed no longer has them and a snapshot is needed.
@@ -327,6 +336,7 @@ class Delivery:
             if head <= group.head:
                 continue
             if group.interval_s and group.due_at > began_at:
+                group.make_updates(feed, head)
                 next_due_at = min(next_due_at, group.due_at)
                 continue
             group.due_at = began_at + group.interval_s

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Raw, ValidationError
 from starlette.types import Scope
 
-from raftbook.desk.desk import Wish
+from raftbook.desk.desk import SubscriptionOptions
 from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.binance.common.errors import BinanceError, Fault, fault_of
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
@@ -195,8 +195,10 @@ class StreamSession(MessageSession):
                 position = reads.feed.sequence(stream.symbol)
         elif isinstance(stream, Timed):
             self._streams.refresh(stream)
-        # It cannot fail. The reader may have been told more than the stream tells: events that changed nothing of it.
-        self._visit.follow((name,), stream, Wish(Encoding.JSON, position, stream.interval_s, lambda _: None))
+        # The position may be ahead of the stream, if the latest events did not change it. That is no failure.
+        self._visit.follow(
+            (name,), stream, SubscriptionOptions(Encoding.JSON, position, stream.interval_s, lambda _: None)
+        )
 
     def _unsubscribe(self, name: str) -> int:
         """Returns the position from which the reader can go on."""

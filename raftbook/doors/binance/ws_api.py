@@ -15,7 +15,7 @@ from msgspec import Raw
 from starlette.types import Scope
 
 from raftbook.desk.caller import Caller
-from raftbook.desk.desk import Wish
+from raftbook.desk.desk import SubscriptionOptions
 from raftbook.desk.feeds.outlet import FELL_BEHIND
 from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.common.backend import Backend
@@ -194,7 +194,9 @@ class ApiSession(MessageSession):
         def begin() -> None:
             if subscription_id not in self._listening or not socket.is_open:
                 return  # It has ended meanwhile.
-            self._visit.follow(events.key, events, Wish(Encoding.JSON, events.first_index, 0.0, start_again))
+            self._visit.follow(
+                events.key, events, SubscriptionOptions(Encoding.JSON, events.first_index, 0.0, start_again)
+            )
 
         asyncio.get_running_loop().call_soon(begin)  # When the answer is written.
         return {"subscriptionId": subscription_id}

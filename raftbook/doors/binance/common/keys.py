@@ -21,6 +21,7 @@ from raftbook.doors.binance.common.errors import (
     LATE,
     MALFORMED,
     REFUSED_KEY,
+    UNAVAILABLE,
     WRONG_SIGNATURE,
     BinanceError,
 )
@@ -78,6 +79,8 @@ class Signatures:
         if KEY_ID_PATTERN.fullmatch(key) is None:
             raise BinanceError(BAD_KEY)
         record = self._desk.keys.find(key)
+        if record is None and self._desk.reads.stale_since is not None:
+            raise BinanceError(UNAVAILABLE)  # The key may be newer than this node's state.
         if (
             record is None
             or record.revoked_at is not None

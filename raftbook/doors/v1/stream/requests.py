@@ -26,7 +26,7 @@ from raftbook.doors.v1.reading.query import (
 )
 from raftbook.doors.v1.stream.answers import CborId
 from raftbook.errors import InvalidCommandError, ProblemError
-from raftbook.feed import AccountBalances, AccountOrders, Channel, market_channel
+from raftbook.feed import AccountBalances, AccountOrders, Channel, MarketChannel
 from raftbook.feed.channels import MARKET_CHANNELS
 from raftbook.json_format import (
     MAX_COMMAND_JSON_BYTES,
@@ -184,7 +184,7 @@ def channel_in(fields: Mapping[str, Any]) -> Channel:
         malformed("account", f"only the channels orders and balances take an account; leave it out for {name}")
     if symbol is None:
         malformed("symbol", f'missing; name the instrument, as in {{"channel":"{name}","symbol":"ACME"}}')
-    return market_channel(name, symbol)
+    return MarketChannel(name, symbol)
 
 
 def label_of(frame: Frame) -> object:

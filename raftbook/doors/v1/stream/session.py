@@ -12,9 +12,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from raftbook.desk.caller import NO_KEY, Caller
-from raftbook.desk.desk import NOT_AUTHENTICATED, Client, Desk, Wish
+from raftbook.desk.desk import NOT_AUTHENTICATED, Client, Desk, SubscriptionOptions
 from raftbook.desk.request import Request
-from raftbook.doors.callers import caller_of, keep_caller
+from raftbook.doors.callers import caller_of
 from raftbook.doors.session import Session
 from raftbook.doors.v1.reading.proofs import key_in_fields, key_in_headers
 from raftbook.doors.v1.stream.answers import write_answers
@@ -47,7 +47,6 @@ class Stream:
         self.route = Route(PATH, self._shake_hands, methods=["GET"])
 
     async def _shake_hands(self, request: HttpRequest) -> Response:
-        request.scope["route"] = self.route
         if not is_handshake(request.scope):
             detail = "this endpoint is a WebSocket; connect to it with ws:// or wss://"
             headers = {"Upgrade": "websocket", "Connection": "Upgrade"}
@@ -55,7 +54,6 @@ class Stream:
         caller, keys = caller_of(request.scope), self.desk.keys
         if keys is not None and (record := await key_in_headers(keys, request, self.desk.limits.max_body_bytes)):
             caller.sign_in_connection(record)
-            keep_caller(request.scope, caller)
         return Upgrade(partial(_Session, self, caller))
 
 
@@ -77,9 +75,10 @@ class _Session(Session):
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
         """Orders in a row go to the desk together."""
         self._outlet.encoding = encoding = Encoding.JSON if is_text else Encoding.CBOR
+        may_be_plain = is_text and self._visit.TAKES_COMMANDS
         taken = 0
         while True:
-            if is_text and (requests := read_plain_commands(messages, taken)):
+            if may_be_plain and (requests := read_plain_commands(messages, taken)):
                 self._malformed_in_a_row = 0
                 self._visit.enter(requests)
                 taken += len(requests)
@@ -124,7 +123,9 @@ class _Session(Session):
                     self._refuse(frame, error)
 
                 interval_s = (fields["interval_ms"] or 0) / 1000
-                visit.subscribe(channel_in(fields), Wish(frame.encoding, fields["from_sequence"], interval_s, fail))
+                visit.subscribe(
+                    channel_in(fields), SubscriptionOptions(frame.encoding, fields["from_sequence"], interval_s, fail)
+                )
             case "unsubscribe":
                 channel = channel_in(fields)
                 position = visit.unsubscribe(visit.place_of(channel))
