@@ -51,6 +51,6 @@ def tier_of(item: pytest.Item) -> str:
     return BY_PATH[max(paths, key=len)] if paths else "quick"
 
 
-def seeds(count: int, *, quick: int) -> list[object]:
-    """Parameters from 0 to `count` - 1. The first `quick` of them run in `make test`, the others in the campaigns."""
-    return [pytest.param(seed, marks=() if seed < quick else pytest.mark.campaign) for seed in range(count)]
+def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:
+    """`count` parameters from `first` on. The first `quick` of them run in `make test`, the others in the campaigns."""
+    return [pytest.param(first + n, marks=() if n < quick else pytest.mark.campaign) for n in range(count)]

@@ -48,6 +48,7 @@ from raftbook.vocabulary.types import DAY_NS
 from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live
 from tests.engine.side_by_side import SideBySide
 from tests.support.effort import tries
+from tests.tiers import seeds
 
 CLOSED_ORDERS_KEPT = 3
 """So few that orders are forgotten within an example."""
@@ -346,6 +347,7 @@ def test_the_engine_does_what_the_naive_book_does_in_life_after_life(first_seed)
         assert live(seed).commands >= COMMANDS_PER_LIFE
 
 
+@pytest.mark.campaign
 def test_a_life_is_the_same_every_time():
     assert live(1) == live(1)
     assert live(1).digest != live(2).digest
@@ -462,7 +464,7 @@ def test_each_submission_is_executed_once_and_in_its_origins_order(entries):
     }
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4, quick=1))
 def test_the_engine_does_what_the_naive_book_does_on_realistic_flow(seed):
     flow = OrderFlow(seed, symbols=("ACME", "BTC"), accounts=("alice", "bob", "carol"))
     both = SideBySide(50)

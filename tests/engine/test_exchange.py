@@ -218,6 +218,7 @@ class TestReads:
             exchange.depth("NONE")
 
 
+@pytest.mark.campaign
 def test_a_long_run_of_realistic_flow_keeps_every_invariant():
     flow = OrderFlow(3, symbols=("ACME", "BTC"), accounts=("alice", "bob"))
     exchange = Exchange(closed_orders_kept=200)

@@ -7,9 +7,10 @@ from random import Random
 import pytest
 
 from raftbook.engine.state.ranks import NEAR, Ranks
+from tests.tiers import seeds
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3, quick=1))
 def test_they_are_sorted_while_a_side_grows_and_is_emptied(seed):
     numbers, ranks, expected = Random(seed), Ranks(), set()
     for share_added in (0.9, 0.5, 0.1, 0.9, 0.0):

@@ -28,14 +28,18 @@ pytestmark = pytest.mark.xdist_group("scripts")
 
 
 @cache
+def played(path: Path):
+    return run_script(path.read_text())
+
+
 def executions_of(path: Path):
-    return run_script(path.read_text())[1]
+    return played(path)[1]
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_script(path: Path, request: pytest.FixtureRequest):
     written = path.read_text()
-    answered, _ = run_script(written)
+    answered, _ = played(path)
     if request.config.getoption("--rewrite"):
         path.write_text(answered)
     else:
@@ -73,7 +77,7 @@ def all_events():
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_the_only_event_of_a_command_about_an_order_is_about_this_order(path: Path):
-    """So the gateway need not hide anything in its report."""
+    """So the desk need not hide anything in its report."""
     for execution in executions_of(path):
         if execution.event_count == 1 and execution.order is not None:
             assert execution.events[0].order.order_id == execution.order.order_id

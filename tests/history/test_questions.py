@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import shutil
 import threading
 import zlib
 from datetime import datetime
 from itertools import pairwise
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -35,13 +37,14 @@ from tests.history.played import Played
 from tests.support.direct_history import answered, take_in
 
 MINUTE_NS = 60 * 10**9
+SMALL_BLOCK = 24
 
 pytestmark = pytest.mark.xdist_group("history")
 
 
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch):
-    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 24)
+    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", SMALL_BLOCK)
 
 
 @pytest.fixture(scope="module")
@@ -49,9 +52,19 @@ def played():
     return Played(seed=7, entries=900)
 
 
+@pytest.fixture(scope="module")
+def filled_file(tmp_path_factory, played):
+    """Each test gets a copy."""
+    folder = tmp_path_factory.mktemp("history")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(store_module, "ITEMS_PER_BLOCK", SMALL_BLOCK)
+        opened(folder, played).close()
+    return folder / "history.sqlite"
+
+
 @pytest.fixture
-def store(tmp_path, played):
-    store = opened(tmp_path, played)
+def store(tmp_path, filled_file):
+    store = Store(Path(shutil.copy(filled_file, tmp_path)), is_durable=False)
     yield store
     store.close()
 
@@ -106,7 +119,7 @@ def fills_of(played, *, accounts=None, symbol=None, order_id=None):
     ]
 
 
-@pytest.mark.parametrize("limit", [1, 7, 10_000])
+@pytest.mark.parametrize("limit", [pytest.param(1, marks=pytest.mark.campaign), 7, 10_000])
 @pytest.mark.parametrize("newest_first", [False, True])
 def test_trades_and_fills_are_found_page_by_page(store, played, limit, newest_first):
     order = slice(None, None, -1 if newest_first else 1)

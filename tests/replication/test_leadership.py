@@ -11,6 +11,7 @@ from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.settings import ClusterSettings
 from tests.replication.test_raft_node import Recorder
+from tests.tiers import seeds
 
 if TYPE_CHECKING:
     from raftbook.simulation.world.node import SimulatedNode
@@ -35,7 +36,7 @@ def wait_until_stepped_down(cluster: SimulatedCluster, leader: SimulatedNode) ->
 
 class TestComingBack:
     @pytest.mark.parametrize("member_count", [3, 5])
-    @pytest.mark.parametrize("seed", range(4))
+    @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_however_often_a_member_that_was_cut_off_wished_to_stand(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             leader = cluster.settle()
@@ -70,7 +71,7 @@ class TestComingBack:
             assert leader.leads
             assert leader.raft.term == term
 
-    @pytest.mark.parametrize("seed", range(8))
+    @pytest.mark.parametrize("seed", seeds(8, quick=2))
     def test_one_that_stood_just_before_it_was_cut_off_costs_one_election(self, seed):
         """Pre-votes were granted, and then the others never heard of its term: it can only be joined."""
         with make_cluster(seed) as cluster:
@@ -91,7 +92,7 @@ class TestComingBack:
 
 class TestSteppingDown:
     @pytest.mark.parametrize("member_count", [2, 3, 4, 5])
-    @pytest.mark.parametrize("seed", range(4))
+    @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_a_leader_that_is_cut_off_leads_no_longer_than_the_fallback_timeout(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             leader = cluster.settle()
@@ -122,7 +123,7 @@ class TestSteppingDown:
             cluster.run_for(4.0)
             assert leader.leads == leads
 
-    @pytest.mark.parametrize("seed", range(4))
+    @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_the_answers_of_members_that_may_not_vote_keep_nobody_in_office(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()

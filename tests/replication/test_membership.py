@@ -257,7 +257,7 @@ class TestObservers:
             assert appends[0] < 100
             assert appends[1] >= 1000
 
-    @pytest.mark.parametrize("seed", range(10))
+    @pytest.mark.parametrize("seed", seeds(10, quick=3))
     def test_a_founder_that_lost_its_disk_founds_nothing_with_a_node_that_joins(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
@@ -347,7 +347,7 @@ class TestVoters:
             cluster.network.message_filter = None
             assert cluster.wait_for_leader() is newest
 
-    @pytest.mark.parametrize("seed", seeds(20, quick=4))
+    @pytest.mark.parametrize("seed", seeds(20, quick=2))
     def test_whenever_nodes_fail_and_write_snapshots_the_list_is_kept(self, seed):
         crash_ms = 21 * seed
         with make_cluster(crash_ms, retain_entries=0, snapshot_entries=3) as cluster:

@@ -12,6 +12,7 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.simulation.markets import acme_cluster
+from tests.tiers import seeds
 
 FOUNDERS = [AddNode(f"n{number}", f"n{number}:7101", f"n{number}:8101", is_voter=True) for number in (1, 2, 3)]
 
@@ -93,7 +94,7 @@ def test_the_leader_enters_the_configured_nodes_when_the_level_is_raised():
         assert leader.state.exchange.watermarks["configuration"] == 1 + len(FOUNDERS)
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", seeds(8, quick=2, first=1))
 def test_another_leader_does_it_when_the_first_one_is_killed_at_any_moment(seed):
     with old_cluster(seed) as cluster:
         leader = cluster.settle()

@@ -12,6 +12,7 @@ from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import limit
 from tests.replication.test_raft_node import Recorder
 from tests.simulation.markets import acme_cluster
+from tests.tiers import seeds
 
 RAW_COMMAND = b"no command, and so refused by every node alike"
 
@@ -43,7 +44,7 @@ def propose(leader, count=20):
     return [leader.propose(b"entry %d" % number) for number in range(count)][-1]
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5, quick=1))
 def test_a_full_follower_is_sent_no_entries_and_keeps_its_vote(seed):
     with make_cluster(seed) as cluster:
         leader = cluster.settle()
@@ -92,7 +93,7 @@ def test_a_full_follower_that_connects_again_is_sent_next_to_nothing():
         cluster.settle()
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5, quick=1))
 def test_a_full_leader_hands_over_to_one_that_has_room(seed):
     with make_cluster(seed) as cluster:
         leader = cluster.settle()
