@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -36,118 +36,240 @@ from raftbook.vocabulary import execution
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 from raftbook.vocabulary.types import Role
 
-_ABOUT: Final[Mapping[str, str]] = {
-    "new": """Enters an order. Without `client_order_id` it gets a random one, which is in the report.
+_Route = tuple[str, str, *tuple[Parameter, ...]]
+"""The method, the path, and the parameters of the query."""
+
+_NEW: Final = {"symbol": "ACME", "account": "alice", "client_order_id": "a1", "side": "buy", "price": "100.25"}
+
+
+def _endpoints(command: str, tag: str, description: str, *routes: _Route, example: object = None) -> list[Endpoint]:
+    is_one = command != MANY
+    return [
+        Endpoint(
+            method,
+            path,
+            (Report if is_one else list[Report],),
+            tag,
+            name=f"{command}_order" if command in ("new", "replace", "cancel") else command,
+            description=description,
+            statuses=(200, 202),
+            query=(*query, *SUBMIT_PARAMETERS),
+            command=command,
+            example=example,
+            problems=(problem_codes.SUBMITTING, problem_codes.ONE_COMMAND if is_one else {}, problem_codes.WITH_BODY),
+            role=Role.ADMIN if is_one and COMMANDS[command] not in OF_TRADERS else Role.TRADE,
+            is_for_joining=not is_one,  # The client uses only /v1/commands.
+            has_log_index=True,
+            headers={"Location": "Of a report that is pending: where to ask again."} if is_one else {},
+        )
+        for method, path, *query in routes
+    ]
+
+
+COMMAND_ENDPOINTS: Final = (
+    *_endpoints(
+        "new",
+        "Orders",
+        """Enters an order. Without `client_order_id` it gets a random one, which is in the report.
 
         An order sent again with the same `client_order_id` is not entered twice: the answer has its current state.""",
-    "replace": """Changes an order. Fields that are not given stay as they are. The account is `default` if none is
+        ("POST", "/v1/orders"),
+        example={**_NEW, "quantity": "5"},
+    ),
+    *_endpoints(
+        "replace",
+        "Orders",
+        """Changes an order. Fields that are not given stay as they are. The account is `default` if none is
         given.
 
         With `symbol`, in the query or in the body, the order changes only if it is in that instrument.""",
-    "cancel": """Cancels an order. The account is `default` if none is given.
+        ("PATCH", BY_ID, ACCOUNT, SYMBOL),
+        ("PATCH", BY_CLIENT_ID, SYMBOL),
+        example={"price": "100.30", "quantity": "4"},
+    ),
+    *_endpoints(
+        "cancel",
+        "Orders",
+        """Cancels an order. The account is `default` if none is given.
 
         With `symbol`, the order is canceled only if it is in that instrument.""",
-    "cancel_all": """Cancels all open orders of an account. `account` is required, so that no orders are canceled by
+        ("DELETE", BY_ID, ACCOUNT, SYMBOL, VALID_FOR),
+        ("DELETE", BY_CLIENT_ID, SYMBOL, VALID_FOR),
+    ),
+    *_endpoints(
+        "cancel_all",
+        "Orders",
+        """Cancels all open orders of an account. `account` is required, so that no orders are canceled by
         mistake.
 
         If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
         The report has all of them, and the answer waits for it, whatever `wait` says.""",
-    MANY: """Submits commands of any kind. Returns their reports in the same order.
+        ("DELETE", "/v1/orders", ACCOUNT._replace(required=True), SYMBOL, SIDE, VALID_FOR),
+    ),
+    *_endpoints(
+        MANY,
+        "Orders",
+        """Submits commands of any kind. Returns their reports in the same order.
 
         If an element is not a valid command, or the caller's key does not allow it, its report says so. The other
         commands are submitted all the same. The status is 202 if a report is pending.
 
         A body that cannot be read is refused as a whole. CBOR cannot be read if it has a tag (such as that of an
         integer beyond 64 bits), or a key that is not text.""",
-    "add_instrument": "Adds an instrument. It cannot be removed.",
-    "set_status": """Halts, opens or closes an instrument, or starts an auction. Nothing else about an instrument
+        ("POST", "/v1/commands"),
+        example=[
+            {"op": "new", **_NEW, "quantity": "5"},
+            {"op": "cancel", "account": "alice", "client_order_id": "a1"},
+        ],
+    ),
+    *_endpoints(
+        "add_instrument",
+        "Market",
+        "Adds an instrument. It cannot be removed.",
+        ("POST", "/v1/instruments"),
+        example={
+            "symbol": "ACME",
+            "price_decimals": 2,
+            "quantity_decimals": 0,
+            "tick_size": "0.01",
+            "lot_size": "1",
+        },
+    ),
+    *_endpoints(
+        "set_status",
+        "Market",
+        """Halts, opens or closes an instrument, or starts an auction. Nothing else about an instrument
         can change.""",
-    "uncross": "Ends an auction at its one price. `status` is the status afterwards, by default `trading`.",
-    "set_fees": """Changes the fees of an instrument, or with `account` those of one account. Open orders keep their
+        ("PATCH", "/v1/instruments/{symbol}"),
+        example={"status": "auction"},
+    ),
+    *_endpoints(
+        "uncross",
+        "Market",
+        "Ends an auction at its one price. `status` is the status afterwards, by default `trading`.",
+        ("POST", "/v1/instruments/{symbol}/uncross"),
+        example={"status": "trading"},
+    ),
+    *_endpoints(
+        "set_fees",
+        "Market",
+        """Changes the fees of an instrument, or with `account` those of one account. Open orders keep their
         fees.
 
         A fee that is missing becomes 0. With `account` and without fees, the account pays the usual fees again.""",
-    "add_asset": """Adds an asset, which accounts can then have. It cannot be removed.
+        ("POST", "/v1/instruments/{symbol}/fees"),
+        example={"maker_fee": "0.05", "taker_fee": "0.1"},
+    ),
+    *_endpoints(
+        "add_asset",
+        "Accounts",
+        """Adds an asset, which accounts can then have. It cannot be removed.
 
         Until it is in use, add it again to correct its `decimals`. That needs feature level 4.""",
-    "deposit": """Adds money that came from outside to the balance of an account.
+        ("POST", "/v1/assets"),
+        example={"asset": "USD", "decimals": 4},
+    ),
+    *_endpoints(
+        "deposit",
+        "Accounts",
+        """Adds money that came from outside to the balance of an account.
 
         Send a deposit again with the same `reference` if its answer was lost. It counts once.""",
-    "withdraw": """Takes money out of the balance of an account. Only what is free can leave.
+        ("POST", "/v1/deposits"),
+        example={"account": "alice", "asset": "USD", "amount": "100.00", "reference": "w1"},
+    ),
+    *_endpoints(
+        "withdraw",
+        "Accounts",
+        """Takes money out of the balance of an account. Only what is free can leave.
 
         Send a withdrawal again with the same `reference` if its answer was lost. It counts once.""",
-    "transfer": """Moves money from `account` to `to_account`. Only what is free can leave.
+        ("POST", "/v1/withdrawals"),
+        example={"account": "alice", "asset": "USD", "amount": "100.00", "reference": "w2"},
+    ),
+    *_endpoints(
+        "transfer",
+        "Accounts",
+        """Moves money from `account` to `to_account`. Only what is free can leave.
 
         Send a transfer again with the same `reference` if its answer was lost. It counts once.""",
-    "set_credit": "Sets how far the balance of an account may fall below zero in one asset.",
-    "set_account_status": "Blocks an account, or lets it trade again. `blocked` also cancels all its orders.",
-    "cancel_after": """Cancels all orders of the account after `timeout_s` seconds, unless this is repeated before.
+        ("POST", "/v1/transfers"),
+        example={"account": "alice", "to_account": "bob", "asset": "USD", "amount": "5.00", "reference": "t1"},
+    ),
+    *_endpoints(
+        "set_credit",
+        "Accounts",
+        "Sets how far the balance of an account may fall below zero in one asset.",
+        ("POST", "/v1/accounts/{account}/credit"),
+        example={"asset": "USD", "credit_limit": "500.00"},
+    ),
+    *_endpoints(
+        "set_account_status",
+        "Accounts",
+        "Blocks an account, or lets it trade again. `blocked` also cancels all its orders.",
+        ("PATCH", "/v1/accounts/{account}"),
+        example={"status": "blocked"},
+    ),
+    *_endpoints(
+        "cancel_after",
+        "Accounts",
+        """Cancels all orders of the account after `timeout_s` seconds, unless this is repeated before.
         0 stops it.""",
-    "create_key": """Creates a key. Its user creates the secret, and sends only the public key.
+        ("POST", "/v1/accounts/{account}/cancel-after"),
+        example={"timeout_s": 60},
+    ),
+    *_endpoints(
+        "create_key",
+        "API keys",
+        """Creates a key. Its user creates the secret, and sends only the public key.
 
         `raftbook account create` does both.""",
-    "revoke_key": "Revokes a key. Each node refuses the key as soon as it has applied this command.",
-    "raise_level": """Raises the feature level. It cannot be lowered, so no node can go back to a release that does
+        ("POST", "/v1/keys"),
+        example={
+            "key_id": "k3m9x2p7",
+            "name": "alice@desk-1",
+            "role": "trade",
+            "accounts": ["alice"],
+            "public_key": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo",
+        },
+    ),
+    *_endpoints(
+        "revoke_key",
+        "API keys",
+        "Revokes a key. Each node refuses the key as soon as it has applied this command.",
+        ("DELETE", "/v1/keys/{key_id}", VALID_FOR),
+    ),
+    *_endpoints(
+        "raise_level",
+        "Cluster",
+        """Raises the feature level. It cannot be lowered, so no node can go back to a release that does
         not know it.
 
         It is refused with `feature_not_enabled` while a node runs such a release, or while this node has not heard
         from one.""",
-    "add_node": "Adds a node, or changes the addresses of one. Without `is_voter`, a new node is an observer.",
-    "promote_node": "Gives an observer a vote. It gets it as soon as it has caught up.",
-    "remove_node": "Removes a node. It loses its vote and then stops.",
-}
-"""By command: what its endpoints do."""
-
-
-def _endpoint(method: str, path: str, command: str, tag: str, *query: Parameter) -> Endpoint:
-    is_one = command != MANY
-    return Endpoint(
-        method,
-        path,
-        (Report if is_one else list[Report],),
-        tag,
-        name=f"{command}_order" if command in ("new", "replace", "cancel") else command,
-        description=_ABOUT[command],
-        statuses=(200, 202),
-        query=(*query, *SUBMIT_PARAMETERS),
-        command=command,
-        problems=(
-            problem_codes.SUBMITTING,
-            problem_codes.ONE_COMMAND if is_one else {},
-            problem_codes.WITH_BODY,
-        ),
-        role=Role.ADMIN if is_one and COMMANDS[command] not in OF_TRADERS else Role.TRADE,
-        is_for_joining=not is_one,  # The client uses only /v1/commands.
-        has_log_index=True,
-        headers={"Location": "Of a report that is pending: where to ask again."} if is_one else {},
-    )
-
-
-COMMAND_ENDPOINTS: Final = (
-    _endpoint("POST", "/v1/orders", "new", "Orders"),
-    _endpoint("PATCH", BY_ID, "replace", "Orders", ACCOUNT, SYMBOL),
-    _endpoint("PATCH", BY_CLIENT_ID, "replace", "Orders", SYMBOL),
-    _endpoint("DELETE", BY_ID, "cancel", "Orders", ACCOUNT, SYMBOL, VALID_FOR),
-    _endpoint("DELETE", BY_CLIENT_ID, "cancel", "Orders", SYMBOL, VALID_FOR),
-    _endpoint("DELETE", "/v1/orders", "cancel_all", "Orders", ACCOUNT._replace(required=True), SYMBOL, SIDE, VALID_FOR),
-    _endpoint("POST", "/v1/commands", MANY, "Orders"),
-    _endpoint("POST", "/v1/instruments", "add_instrument", "Market"),
-    _endpoint("PATCH", "/v1/instruments/{symbol}", "set_status", "Market"),
-    _endpoint("POST", "/v1/instruments/{symbol}/uncross", "uncross", "Market"),
-    _endpoint("POST", "/v1/instruments/{symbol}/fees", "set_fees", "Market"),
-    _endpoint("POST", "/v1/assets", "add_asset", "Accounts"),
-    _endpoint("POST", "/v1/deposits", "deposit", "Accounts"),
-    _endpoint("POST", "/v1/withdrawals", "withdraw", "Accounts"),
-    _endpoint("POST", "/v1/transfers", "transfer", "Accounts"),
-    _endpoint("POST", "/v1/accounts/{account}/credit", "set_credit", "Accounts"),
-    _endpoint("PATCH", "/v1/accounts/{account}", "set_account_status", "Accounts"),
-    _endpoint("POST", "/v1/accounts/{account}/cancel-after", "cancel_after", "Accounts"),
-    _endpoint("POST", "/v1/keys", "create_key", "API keys"),
-    _endpoint("DELETE", "/v1/keys/{key_id}", "revoke_key", "API keys", VALID_FOR),
-    _endpoint("POST", "/v1/cluster/level", "raise_level", "Cluster"),
-    _endpoint("POST", "/v1/cluster/nodes", "add_node", "Cluster"),
-    _endpoint("POST", "/v1/cluster/nodes/{node_id}/promote", "promote_node", "Cluster"),
-    _endpoint("DELETE", "/v1/cluster/nodes/{node_id}", "remove_node", "Cluster", VALID_FOR),
+        ("POST", "/v1/cluster/level"),
+        example={"level": 2},
+    ),
+    *_endpoints(
+        "add_node",
+        "Cluster",
+        "Adds a node, or changes the addresses of one. Without `is_voter`, a new node is an observer.",
+        ("POST", "/v1/cluster/nodes"),
+        example={"node_id": "n4", "peer_address": "10.0.0.4:7101", "api_address": "10.0.0.4:8101"},
+    ),
+    *_endpoints(
+        "promote_node",
+        "Cluster",
+        "Gives an observer a vote. It gets it as soon as it has caught up.",
+        ("POST", "/v1/cluster/nodes/{node_id}/promote"),
+        example={},
+    ),
+    *_endpoints(
+        "remove_node",
+        "Cluster",
+        "Removes a node. It loses its vote and then stops.",
+        ("DELETE", "/v1/cluster/nodes/{node_id}", VALID_FOR),
+    ),
 )
 
 

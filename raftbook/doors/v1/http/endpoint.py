@@ -79,6 +79,8 @@ class Endpoint:
     query: tuple[Parameter, ...] = ()
     command: str | None = None
     """The `op` of the command that it submits, or MANY."""
+    example: object = None
+    """A body, for OpenAPI."""
     problems: tuple[Codes, ...] = ()
     role: Role | None = Role.READ
     """The lowest role that may use it if keys are required. None needs no key. The handler checks the accounts."""

@@ -59,44 +59,6 @@ _ONE_END: Final = {
 }
 """No command has both of these fields, which are two ways to say when it ends."""
 
-_NEW: Final = {"symbol": "ACME", "account": "alice", "client_order_id": "a1", "side": "buy", "price": "100.25"}
-_EXAMPLES: Final[Mapping[str, object]] = {
-    "new": {**_NEW, "quantity": "5"},
-    "replace": {"price": "100.30", "quantity": "4"},
-    "add_instrument": {
-        "symbol": "ACME",
-        "price_decimals": 2,
-        "quantity_decimals": 0,
-        "tick_size": "0.01",
-        "lot_size": "1",
-    },
-    "set_status": {"status": "auction"},
-    "uncross": {"status": "trading"},
-    "set_fees": {"maker_fee": "0.05", "taker_fee": "0.1"},
-    "add_asset": {"asset": "USD", "decimals": 4},
-    "deposit": {"account": "alice", "asset": "USD", "amount": "100.00", "reference": "w1"},
-    "withdraw": {"account": "alice", "asset": "USD", "amount": "100.00", "reference": "w2"},
-    "transfer": {"account": "alice", "to_account": "bob", "asset": "USD", "amount": "5.00", "reference": "t1"},
-    "set_credit": {"asset": "USD", "credit_limit": "500.00"},
-    "set_account_status": {"status": "blocked"},
-    "cancel_after": {"timeout_s": 60},
-    "create_key": {
-        "key_id": "k3m9x2p7",
-        "name": "alice@desk-1",
-        "role": "trade",
-        "accounts": ["alice"],
-        "public_key": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo",
-    },
-    "raise_level": {"level": 2},
-    "add_node": {"node_id": "n4", "peer_address": "10.0.0.4:7101", "api_address": "10.0.0.4:8101"},
-    "promote_node": {},
-    MANY: [
-        {"op": "new", **_NEW, "quantity": "5"},
-        {"op": "cancel", "account": "alice", "client_order_id": "a1"},
-    ],
-}
-"""Example bodies, by command."""
-
 _KEY_HEADERS: Final = (KEY_HEADER, TIMESTAMP_HEADER, NONCE_HEADER, SIGNATURE_HEADER)
 _SECURITY_SCHEMES: Final = {
     "Bearer": {
@@ -231,7 +193,7 @@ def _operation(route: EndpointRoute, schemas: _Schemas, *, requires_keys: bool) 
         ],
     }
     if declared.command is not None and declared.method != "DELETE":
-        said = {"schema": schemas.of_body(route), "example": _EXAMPLES[declared.command]}
+        said = {"schema": schemas.of_body(route), "example": declared.example}
         content = dict.fromkeys((JSON, CBOR), said)
         operation["requestBody"] = {"required": True, "content": content}
     protected = {} if declared.role is None else problem_codes.PROTECTED
