@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final, final
 
 from librt.strings import BytesWriter
 from msgspec import Raw
@@ -17,10 +17,14 @@ from raftbook.server.formats.problems import problem_json, unexpected
 _CLOSING_BRACE: Final = 125
 
 
-class CborId(NamedTuple):
+@final
+class CborId:
     """The label of a command that came in CBOR. That of a command in JSON is the text of its `request_id`."""
 
-    request_id: object
+    __slots__ = ("request_id",)
+
+    def __init__(self, request_id: object) -> None:
+        self.request_id = request_id
 
 
 def write_answers(requests: Sequence[Request], writer: ReportWriter, outlet: Outlet) -> None:
