@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import logging
 import os
+import time
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from raftbook.engine import is_compiled
+from raftbook.replication.syncobj import use_clock
 from raftbook.trial import local_cluster
 from tests.support.effort import IS_LONG, tries
+from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
+from tests.support.virtual_loop import VirtualLoop
 from tests.tiers import tier_of
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
+
+IN_VIRTUAL_TIME = (
+    *(f"tests/{folder}/" for folder in ("binance", "client", "desk", "doors", "server", "sharding")),
+    *(f"tests/cli/test_{name}.py" for name in ("dry_run", "live_ladder", "watch")),
+    *(f"tests/node/test_{name}.py" for name in ("feed_keeper", "publisher", "service")),
+)
 
 # A busy machine makes single examples slow without making them wrong. Only a long run draws new examples each time.
 settings.register_profile(
@@ -46,11 +57,23 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "real_loop: needs real time, for its threads, processes or sockets")
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Marks each test with its tier, before `-m` selects."""
     for item in items:
         item.add_marker(tier_of(item))
+
+
+def pytest_asyncio_loop_factories(item: pytest.Item):
+    """The quick tests in `IN_VIRTUAL_TIME` run in virtual time, unless they have the marker `real_loop`."""
+    is_virtual = item.nodeid.startswith(IN_VIRTUAL_TIME) and tier_of(item) == "quick"
+    if is_virtual and item.get_closest_marker("real_loop") is None:
+        return {"virtual": VirtualLoop}
+    return {"real": asyncio.new_event_loop}
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -87,6 +110,16 @@ def logs_as_they_were():
         if handler not in handlers:
             root.removeHandler(handler)
     root.setLevel(level)
+
+
+@pytest.fixture(autouse=True)
+def nodes_in_memory():
+    """None of them may halt."""
+    yield
+    use_clock(time.monotonic)
+    errors, halts[:] = list(halts), []
+    if errors:
+        raise errors[0]
 
 
 @pytest.fixture(scope="session")

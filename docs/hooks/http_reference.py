@@ -13,7 +13,7 @@ import httpx
 from raftbook.doors.v1.http.problem_codes import REFUSALS
 from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.types import Reason
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import MemoryNode
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -33,7 +33,7 @@ def openapi_document() -> Json:
     """What the interface answers to GET /openapi.json, in front of an exchange in this process."""
 
     async def ask() -> Json:
-        transport = httpx.ASGITransport(app=NodeApp(DirectService()))
+        transport = httpx.ASGITransport(app=NodeApp(MemoryNode()))
         async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1:8101") as client:
             answer = await client.get("/openapi.json")
             answer.raise_for_status()

@@ -14,7 +14,7 @@ import yaml
 from raftbook.node.measurements import Measurements, NodeFigures
 from raftbook.node.status import NodeStatus
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import MemoryNode
 
 ALERTS_FILE: Final = Path(__file__).resolve().parents[2] / "deploy" / "alerts.yml"
 
@@ -48,7 +48,7 @@ def metrics() -> list[tuple[str, str, str]]:
 
 
 async def _scraped() -> str:
-    transport = httpx.ASGITransport(app=NodeApp(DirectService()))
+    transport = httpx.ASGITransport(app=NodeApp(MemoryNode()))
     async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1:8101") as client:
         answer = await client.get("/metrics")
         answer.raise_for_status()

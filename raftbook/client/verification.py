@@ -8,7 +8,6 @@ Histories are compared by checksums of the parts that they share.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self, TypeVar
@@ -130,9 +129,9 @@ async def _compare_histories(
     nodes: Mapping[str, Client], index: int
 ) -> tuple[tuple[NodeHistory, ...], tuple[str, ...]]:
     """Returns what each history covers, and the ids of the nodes whose history differs."""
-    give_up_at = time.monotonic() + HISTORY_WAIT_S
+    give_up_at = asyncio.get_running_loop().time() + HISTORY_WAIT_S
     histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
-    while unfinished(histories) and time.monotonic() < give_up_at:
+    while unfinished(histories) and asyncio.get_running_loop().time() < give_up_at:
         await asyncio.sleep(_LOOK_AGAIN_S)
         histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
     odd: set[str] = set()

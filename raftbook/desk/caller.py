@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -25,9 +26,10 @@ class Rules:
         address_requests_per_s: int = 0,
         key_requests_per_s: int = 0,
         current: Callable[[KeyRecord], KeyRecord] | None = None,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self.of_addresses = RequestLimit("address", address_requests_per_s)
-        self.of_keys = RequestLimit("key", key_requests_per_s)
+        self.of_addresses = RequestLimit("address", address_requests_per_s, clock)
+        self.of_keys = RequestLimit("key", key_requests_per_s, clock)
         self.current = current
 
 

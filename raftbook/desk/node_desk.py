@@ -36,9 +36,11 @@ class NodeDesk(Desk):
     def __init__(self, service: NodeService) -> None:
         config = service.config
         keys = Keys(service) if config.security.require_keys else None
-        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, None if keys is None else keys.current)
+        current = None if keys is None else keys.current
+        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
         super().__init__(config.limits, rules, keys)
         self._service = service
+        self.clock = service.clock
         self.reads: Reads = service
         master_file = config.security.hmac_master_file
         self.hmac_master = None if master_file is None else read_master(Path(master_file))

@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Protocol
 
 from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.replication.storage.write_ahead_log import Batch, WriteAheadLog
@@ -46,6 +47,57 @@ class _Calls:
         os.close(self._writing)
 
 
+class Worker(Protocol):
+    """Does work beside the loop, one piece after the other."""
+
+    def start(self, on_failure: Callable[[BaseException], None]) -> None:
+        """`on_failure` is called on the loop with whatever a piece of work raises."""
+
+    def put(self, work: Callable[[], None]) -> None:
+        """For the loop: the worker calls `work` later."""
+
+    def tell(self, call: Callable[[], None]) -> None:
+        """For the work: the loop calls `call` later."""
+
+    def stop(self) -> None:
+        """Returns when all work is done."""
+
+
+class WorkerThread:
+    def start(self, on_failure: Callable[[BaseException], None]) -> None:
+        self._work, self._told = _Calls(), _Calls()
+        asyncio.get_running_loop().add_reader(self._told.reading, self._hear)
+        # A daemon: a process that ends without `stop` has nothing more to promise.
+        self._thread = threading.Thread(target=self._serve, args=(on_failure,), name="log-writer", daemon=True)
+        self._thread.start()
+
+    def put(self, work: Callable[[], None]) -> None:
+        self._work.put(work)
+
+    def tell(self, call: Callable[[], None]) -> None:
+        self._told.put(call)
+
+    def stop(self) -> None:
+        self._work.put(sys.exit)
+        self._thread.join()
+        asyncio.get_running_loop().remove_reader(self._told.reading)
+        self._work.close()
+        self._told.close()
+
+    def _hear(self) -> None:
+        self._told.take()()
+
+    def _serve(self, on_failure: Callable[[BaseException], None]) -> None:
+        while True:
+            work = self._work.take()
+            try:
+                work()
+            except SystemExit:
+                return
+            except BaseException as error:  # noqa: BLE001 (whatever it is, the loop is told and halts the node)
+                self._told.put(partial(on_failure, error))
+
+
 @dataclass(eq=False)
 class LogWriter:
     """Drives the write-ahead log's worker side in a thread of its own. All methods belong to the loop.
@@ -64,11 +116,8 @@ class LogWriter:
     on_measured: Callable[[StorageFigures], None]
     on_failure: Callable[[BaseException], None]
     on_written: Callable[[float], None] = lambda _: None
-    _thread: threading.Thread | None = None
-    _work: _Calls = field(init=False)
-    """For the thread."""
-    _told: _Calls = field(init=False)
-    """For the loop."""
+    worker: Worker = field(default_factory=WorkerThread)
+    _has_started: bool = False
     _busy: bool = False
     _calls: list[Callable[[], None]] = field(default_factory=list)
     _idle: asyncio.Future[None] | None = None
@@ -109,25 +158,15 @@ class LogWriter:
         self._idle = asyncio.get_running_loop().create_future()
         self.kick()
         await self._idle
-        if self._thread is not None:
-            self._work.put(sys.exit)
-            self._thread.join()
-            asyncio.get_running_loop().remove_reader(self._told.reading)
-            self._work.close()
-            self._told.close()
+        if self._has_started:
+            self.worker.stop()
 
     def _hand_over(self, work: Callable[[], None]) -> None:
         self._busy = True
-        if self._thread is None:
-            self._work, self._told = _Calls(), _Calls()
-            asyncio.get_running_loop().add_reader(self._told.reading, self._hear)
-            # A daemon: a process that ends without `close` has nothing more to promise.
-            self._thread = threading.Thread(target=self._serve, name="log-writer", daemon=True)
-            self._thread.start()
-        self._work.put(work)
-
-    def _hear(self) -> None:
-        self._told.take()()
+        if not self._has_started:
+            self._has_started = True
+            self.worker.start(self.on_failure)
+        self.worker.put(work)
 
     def _written(self, batch: Batch, took_s: float) -> None:
         self._busy = False
@@ -143,26 +182,16 @@ class LogWriter:
 
     # In the thread.
 
-    def _serve(self) -> None:
-        while True:
-            work = self._work.take()
-            try:
-                work()
-            except SystemExit:
-                return
-            except BaseException as error:  # noqa: BLE001 (whatever it is, the loop is told and halts the node)
-                self._told.put(partial(self.on_failure, error))
-
     def _write(self, batch: Batch) -> None:
         began_at = time.perf_counter()
         # After the callback the loop may hand over the next batch. It waits until this one is done.
         self.wal.write_batch(
-            batch, lambda: self._told.put(partial(self._written, batch, time.perf_counter() - began_at))
+            batch, lambda: self.worker.tell(partial(self._written, batch, time.perf_counter() - began_at))
         )
         figures = self.watch.written(self.wal.size_bytes)
         if figures is not None:
-            self._told.put(partial(self.on_measured, figures))
+            self.worker.tell(partial(self.on_measured, figures))
 
     def _do(self, work: Callable[[], None]) -> None:
         work()
-        self._told.put(partial(self._done, self.watch.measure()))
+        self.worker.tell(partial(self._done, self.watch.measure()))

@@ -58,7 +58,7 @@ from raftbook.node.freshness import LEAST_STALE_AFTER_S, Freshness, latest_confi
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.node.history_supply import HistorySupply
 from raftbook.node.known_nodes import KeptNodes, KnownNodes, founders_of, known_nodes
-from raftbook.node.log_writer import LogWriter
+from raftbook.node.log_writer import LogWriter, Worker, WorkerThread
 from raftbook.node.measurements import Measurements, NodeFigures
 from raftbook.node.publisher import Publisher
 from raftbook.node.pulse import Pulse, StallMeter, milliseconds
@@ -117,12 +117,17 @@ class NodeService:
         *,
         on_failure: Callable[[BaseException], None],
         random_source: random.Random,
+        clock: Callable[[], float] = time.monotonic,
         wall_clock_ns: Callable[[], int] = time.time_ns,
+        log_worker: Worker | None = None,
+        new_history: Callable[..., HistoryKeeper] = HistoryKeeper,
     ) -> None:
+        """`clock` gives monotonic seconds. It is not the loop's, because that of uvloop has only milliseconds."""
         self.config = config
         self.node_id = node_id
         self.draining = False
-        self._clock = time.monotonic
+        self.clock = clock
+        self._new_history = new_history
         self._wall_clock_ns = wall_clock_ns
         self._random = random_source
         self._on_failure = on_failure
@@ -140,6 +145,7 @@ class NodeService:
             on_measured=self._measured,
             on_written=self._measurements.sync_s.observe,
             on_failure=on_failure,
+            worker=log_worker or WorkerThread(),
         )
         self._digesting = asyncio.Lock()
         self._stalls = StallMeter()
@@ -155,7 +161,7 @@ class NodeService:
         self._step_scheduled = False
         self._waking: asyncio.TimerHandle | None = None
         self._wakes_at = float("inf")
-        """When `_waking` calls `_step`, on `_clock`."""
+        """When `_waking` calls `_step`, on `clock`."""
         self._reporting: asyncio.TimerHandle | None = None
         self._reports = 0
         self._stopped = False
@@ -184,7 +190,7 @@ class NodeService:
             folder=self._folder,
             transport=transport,
             observer=self,
-            clock=self._clock,
+            clock=self.clock,
             wall_clock_ns=self._wall_clock_ns,
             random_source=self._random,
             settings=member_settings(self.config),
@@ -199,14 +205,14 @@ class NodeService:
             room_bytes=2 * self.config.limits.storage_reserve_bytes,
             keep_days=self.config.history.keep_days,
         )
-        self.history = HistoryKeeper(
+        self.history = self._new_history(
             history,
             lambda: self._member.state,
             # Until it is ready, a node may know no clock but its own.
             lambda: self.log_time_now if self.ready else None,
         )
         self._history_supply = HistorySupply(
-            self.history, transport, lambda: self.nodes.peers, lambda: self._member.state, self._clock
+            self.history, transport, lambda: self.nodes.peers, lambda: self._member.state, self.clock
         )
         self._snapshots = NodeSnapshots(
             self._member,
@@ -222,7 +228,7 @@ class NodeService:
         self._measured(self._disk_watch.measure())
 
     def start(self) -> None:
-        self._started_at = self._clock()
+        self._started_at = self.clock()
         self.history.start(self._history_supply.missing)
         self._step()
         self._report()
@@ -233,8 +239,8 @@ class NodeService:
         Returns when another node leads, or nobody could, or after `timeout_s`.
         """
         self.draining = True
-        deadline = self._clock() + timeout_s
-        while self._clock() < deadline:
+        deadline = self.clock() + timeout_s
+        while self.clock() < deadline:
             is_handing_over = self._member.hand_over() or self._member.raft.is_handing_over
             self._schedule_step()
             if not is_handing_over:
@@ -243,8 +249,8 @@ class NodeService:
 
     async def settle(self, *, timeout_s: float) -> None:
         """Returns when all that was entered here is executed, or after `timeout_s`; when nothing more can be."""
-        deadline = self._clock() + timeout_s
-        while self._member.intake.holds_own and self._clock() < deadline:  # noqa: ASYNC110 (no event tells it)
+        deadline = self.clock() + timeout_s
+        while self._member.intake.holds_own and self.clock() < deadline:  # noqa: ASYNC110 (no event tells it)
             await asyncio.sleep(POLL_S)
 
     async def stop(self) -> None:
@@ -341,7 +347,7 @@ class NodeService:
         return self._freshness.stale_since
 
     def _review_freshness(self) -> None:
-        now, applied_index = self._clock(), self._member.raft.applied_index
+        now, applied_index = self.clock(), self._member.raft.applied_index
         self._freshness.review(latest_confirmation(self._member, now), applied_index, now, self._wall_clock_ns())
 
     @property
@@ -359,16 +365,16 @@ class NodeService:
         for a leader in vain, for as long as a client would wait. What it took before would be answered late, though
         others could do so at once. Raises NotReadyError if it is behind its leader.
         """
-        deadline = self._clock() + timeout_s
+        deadline = self.clock() + timeout_s
         while not self.has_joined:
-            has_looked = self._clock() - self._started_at >= self._find_leader_s
+            has_looked = self.clock() - self._started_at >= self._find_leader_s
             self._has_joined = self._member.is_ready or (has_looked and self._member.raft.leader is None)
             if self._member.is_behind:
                 raise NotReadyError(
                     f"this node has just started and has applied the log only up to {self.state.index}; use "
                     "another node, or wait until /readyz reports this one as ready"
                 )
-            if self._clock() >= deadline:
+            if self.clock() >= deadline:
                 return
             await asyncio.sleep(POLL_S)
 
@@ -383,14 +389,14 @@ class NodeService:
 
     async def submit(self, commands: Sequence[Command], *, wait_s: float) -> list[Report]:
         """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`."""
-        began_at = self._clock()
+        began_at = self.clock()
         encoded = self._member.encoded(commands[:ENCODED_AT_ONCE])
         for first in range(ENCODED_AT_ONCE, len(commands), ENCODED_AT_ONCE):
             await asyncio.sleep(0)
             encoded += self._member.encoded(commands[first : first + ENCODED_AT_ONCE])
         first_sequence = self._take(commands, encoded)
         reports = await self.submission(self._member.origin, first_sequence, len(commands), wait_s=wait_s)
-        took_s = self._clock() - began_at
+        took_s = self.clock() - began_at
         log_answered(reports, took_s)
         if reports[-1].execution is not None:
             self._measurements.submit_to_report_s.observe(took_s, len(reports))
@@ -400,11 +406,11 @@ class NodeService:
         """As `submit`, for those who wait for many: returns the sequence of the first, and `on_reports` is called
         later, with the reports of those that are executed at a time; see `Publisher.listen`.
         """
-        began_at = self._clock()
+        began_at = self.clock()
         first_sequence = self._take(commands, self._member.encoded(commands))
 
         def reported(reports: Sequence[Report]) -> None:
-            took_s = self._clock() - began_at
+            took_s = self.clock() - began_at
             log_answered(reports, took_s)
             self._measurements.submit_to_report_s.observe(took_s, len(reports))
             on_reports(reports)
@@ -524,7 +530,7 @@ class NodeService:
 
     def cluster(self) -> list[PeerStatus]:
         """What is known of this node and of those that it connects to. An observer does not tell of other observers."""
-        now = self._clock()
+        now = self.clock()
         heard = {**self._member.heard, self.node_id: HeardReport(self._member.own_report(), now)}
         reachable = {self.node_id, *self._transport.connected}
         ahead_s, releases = self._member.clocks_ahead_s, self._member.releases
@@ -645,7 +651,7 @@ class NodeService:
         if self._waking is not None:
             self._waking.cancel()
         self._wakes_at = due_at
-        self._waking = self._later(max(SHORTEST_SLEEP_S, due_at - self._clock()), self._wake)
+        self._waking = self._later(max(SHORTEST_SLEEP_S, due_at - self.clock()), self._wake)
 
     def _wake(self) -> None:
         self._waking = None
@@ -653,10 +659,10 @@ class NodeService:
         self._step()
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> asyncio.TimerHandle:
-        return asyncio.get_running_loop().call_later(delay_s, self._on_timer, self._clock() + delay_s, action)
+        return asyncio.get_running_loop().call_later(delay_s, self._on_timer, self.clock() + delay_s, action)
 
     def _on_timer(self, due_at: float, action: Callable[[], None]) -> None:
-        late_s = self._stalls.timer_came(due_at, self._clock())
+        late_s = self._stalls.timer_came(due_at, self.clock())
         if late_s >= self.config.raft.election_timeout_min_s:
             _log.warning("the node stood still, long enough for others to elect a leader", ms=milliseconds(late_s))
         if not self._stopped:
@@ -738,15 +744,15 @@ class NodeService:
         record = member.state.exchange.nodes.get(self.node_id)
         if not member.is_ready:
             # While it is kept out, a second process with its id may change the addresses.
-            self._tells_addresses_at = min(self._tells_addresses_at, self._clock() + TELL_ADDRESSES_AGAIN_S)
-        if self._clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
+            self._tells_addresses_at = min(self._tells_addresses_at, self.clock() + TELL_ADDRESSES_AGAIN_S)
+        if self.clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
             return
         if not member.is_ready or member.raft.is_behind or not member.raft.is_trusted:
             return
         if (record.peer_address, record.api_address) == (own.peer_address, own.api_address):
             self._tells_addresses_at = float("inf")
             return
-        self._tells_addresses_at = self._clock() + TELL_ADDRESSES_AGAIN_S
+        self._tells_addresses_at = self.clock() + TELL_ADDRESSES_AGAIN_S
         _log.warning(
             "the cluster knows this node at other addresses, and is told those of the configuration",
             peer_address=record.peer_address,

@@ -6,9 +6,8 @@ ITU-T I.371).
 
 from __future__ import annotations
 
-import time
 from collections import deque
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Final
 
 from raftbook.errors import ProblemError
@@ -64,8 +63,9 @@ class RateLimiter:
 class RequestLimit:
     """How many requests a second each client of this `kind` (address, key) may send. 0 means no limit."""
 
-    def __init__(self, kind: str, requests_per_s: int) -> None:
+    def __init__(self, kind: str, requests_per_s: int, clock: Callable[[], float]) -> None:
         self._kind = kind
+        self._clock = clock
         self._limiter = RateLimiter(requests_per_s)
 
     @property
@@ -76,7 +76,7 @@ class RequestLimit:
         """Counts one request of `name`. Raises a 429 problem if it is over its limit."""
         if not self._limiter.rate_per_s:
             return
-        wait_s = self._limiter.take(name, time.monotonic())
+        wait_s = self._limiter.take(name, self._clock())
         if wait_s > 0:
             raise ProblemError(
                 429,
@@ -89,4 +89,4 @@ class RequestLimit:
 
     def charge(self, name: str, count: int) -> None:
         """Counts `count` requests of `name`, even beyond the limit."""
-        self._limiter.charge(name, time.monotonic(), count)
+        self._limiter.charge(name, self._clock(), count)

@@ -12,21 +12,18 @@ import pytest
 from raftbook.config.cluster import SecurityConfig
 from raftbook.json_format import command_from_json, dumps
 from tests.binance.signing import Trader
-from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import KEYS
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.money import MONEY
 from tests.support.server import with_binance
-from tests.support.single_node import single_node
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from raftbook.node.service import NodeService
-
 
 @asynccontextmanager
-async def open_market(service: NodeService | DirectService) -> AsyncIterator[httpx.AsyncClient]:
+async def open_market(service: MemoryNode) -> AsyncIterator[httpx.AsyncClient]:
     """A client of the node. In SPOT, alice has money to buy from bob."""
     transport = httpx.ASGITransport(with_binance(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
@@ -37,43 +34,36 @@ async def open_market(service: NodeService | DirectService) -> AsyncIterator[htt
 
 
 @pytest.fixture
-async def node(tmp_path: Path) -> AsyncIterator[httpx.AsyncClient]:
-    async with single_node(tmp_path) as service, open_market(service) as client:
+async def service() -> MemoryNode:
+    return MemoryNode()
+
+
+@pytest.fixture
+async def node(service: MemoryNode) -> AsyncIterator[httpx.AsyncClient]:
+    async with open_market(service) as client:
         yield client
 
 
 @pytest.fixture
-async def direct_service() -> DirectService:
-    """A node whose time a test can let pass."""
-    return DirectService(make_config())
-
-
-@pytest.fixture
-async def direct(direct_service: DirectService) -> AsyncIterator[httpx.AsyncClient]:
-    async with open_market(direct_service) as client:
-        yield client
-
-
-@pytest.fixture
-async def keyed_service(tmp_path: Path) -> DirectService:
+async def keyed_service(tmp_path: Path) -> MemoryNode:
     """A node that requires keys, with the same market."""
     master_file = tmp_path / "hmac.key"
     master_file.write_text("m" * 32)
     master_file.chmod(0o600)
     security = SecurityConfig(require_keys=True, hmac_master_file=str(master_file))
-    service = DirectService(msgspec.structs.replace(make_config(), security=security))
+    service = MemoryNode(msgspec.structs.replace(make_config(), security=security))
     for command in (*(command_from_json(dumps(document)) for document in MONEY), *KEYS):
         service.execute(command)
     return service
 
 
 @pytest.fixture
-async def alice(direct: httpx.AsyncClient, direct_service: DirectService) -> Trader:
+async def alice(node: httpx.AsyncClient, service: MemoryNode) -> Trader:
     """She has 1,000 USD."""
-    return Trader(direct, direct_service, "alice")
+    return Trader(node, service, "alice")
 
 
 @pytest.fixture
-async def bob(direct: httpx.AsyncClient, direct_service: DirectService) -> Trader:
+async def bob(node: httpx.AsyncClient, service: MemoryNode) -> Trader:
     """He has 10 COIN."""
-    return Trader(direct, direct_service, "bob")
+    return Trader(node, service, "bob")

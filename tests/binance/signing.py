@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     import httpx
 
     from raftbook.security.signing import ApiKey
-    from tests.support.direct_service import DirectService
+    from tests.support.memory_node import MemoryNode
 
 
 def ed25519(key: ApiKey, signed: str) -> str:
@@ -22,7 +22,7 @@ def ed25519(key: ApiKey, signed: str) -> str:
 class Trader:
     """A client with a key. If no keys are required, its name is the key, and any signature will do."""
 
-    def __init__(self, client: httpx.AsyncClient, service: DirectService, key: ApiKey | str) -> None:
+    def __init__(self, client: httpx.AsyncClient, service: MemoryNode, key: ApiKey | str) -> None:
         self.client = client
         self.service = service
         self.key = key

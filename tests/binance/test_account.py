@@ -177,8 +177,8 @@ async def test_an_account_has_balances_of_which_orders_hold_a_part(alice):
     assert [one["asset"] for one in (await alice.get("account", omitZeroBalances="true"))["balances"]] == ["USD"]
 
 
-async def test_each_account_sees_its_own_fees(alice, bob, direct):
-    await direct.post("/v1/instruments/SPOT/fees", json={"account": "bob", "maker_fee": "-0.01", "taker_fee": "0.02"})
+async def test_each_account_sees_its_own_fees(alice, bob, node):
+    await node.post("/v1/instruments/SPOT/fees", json={"account": "bob", "maker_fee": "-0.01", "taker_fee": "0.02"})
     fees = [done(await trader.send("GET", "../../sapi/v1/asset/tradeFee", trader.signed())) for trader in (alice, bob)]
     assert fees[0] == [{"symbol": "SPOT", "makerCommission": "0.000500", "takerCommission": "0.001000"}]
     assert fees[1] == [{"symbol": "SPOT", "makerCommission": "-0.000100", "takerCommission": "0.000200"}]

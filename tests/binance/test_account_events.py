@@ -6,36 +6,34 @@ import asyncio
 import gc
 import random
 import socket
-from itertools import pairwise
+from itertools import islice, pairwise
 
 import pytest
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.desk.feeds import staleness
 from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.common.shapes import order_status
 from raftbook.doors.binance.websocket import MessageSession
 from raftbook.doors.binance.ws_api import PATH
 from raftbook.simulation.workload import OrderFlow
-from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, RevokeKey
-from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderStatus
+from raftbook.vocabulary.commands import AddAsset, Deposit, RevokeKey
+from raftbook.vocabulary.types import Number, OrderStatus
 from tests.binance.ws_client import WsClient, open_ws
-from tests.support.direct_service import START_TIME, DirectService, make_config
 from tests.support.keyed_venue import ALICES_READER
+from tests.support.memory_node import START_TIME, MemoryNode, make_config
 from tests.support.server import free_listener, serve, with_binance
 from tests.support.stream_client import open_deaf_stream
+from tests.tiers import seeds
 
 ACCOUNTS = ("alice", "bob", "carol")
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4, quick=1))
 async def test_reports_lead_to_the_orders_as_they_are(seed):
     """Whatever happens, and however many entries are told at once."""
-    service, dice = DirectService(make_config()), random.Random(seed)
+    service, dice = MemoryNode(), random.Random(seed)
     flow = OrderFlow(seed, ("ACME", "BETA"), ACCOUNTS, exotic_share=0.4, clock=lambda: START_TIME)
     for command in (
-        RaiseLevel(NEWEST_LEVEL),
         AddAsset("COIN", 0),
         AddAsset("USD", 2),
         *(instrument._replace(base_asset="COIN", quote_asset="USD") for instrument in flow.instruments()),
@@ -47,7 +45,7 @@ async def test_reports_lead_to_the_orders_as_they_are(seed):
         for _ in range(count):
             service.execute(next(flow))
 
-    play(400)
+    service.execute(*islice(flow, 400))
     exchange = service.state.exchange
     before = {order.order_id: order for order in exchange.orders("alice")}
     assert before
@@ -89,20 +87,20 @@ LIMIT = {"symbol": "SPOT", "type": "LIMIT", "timeInForce": "GTC"}
 
 
 @pytest.fixture
-async def url(direct, direct_service):
-    async with serve(with_binance(direct_service)) as url:
+async def url(node, service):
+    async with serve(with_binance(service)) as url:
         yield url
 
 
 @pytest.fixture
-async def listener(url, direct_service):
+async def listener(url, service):
     """A client that hears of alice's orders, from now on."""
-    async with open_ws(url, direct_service, "alice") as client:
+    async with open_ws(url, service, "alice") as client:
         assert await client.done("userDataStream.subscribe.signature", **client.signed()) == {"subscriptionId": 0}
         yield client
 
 
-async def test_an_order_that_trades_is_told_as_new_then_its_trade_then_the_balances(listener, bob, direct_service):
+async def test_an_order_that_trades_is_told_as_new_then_its_trade_then_the_balances(listener, bob, service):
     await bob.place("SELL", 2, "9.50")
     order = await listener.done(
         "order.place", **listener.signed(**LIMIT, side="BUY", quantity=3, price="10.00", newClientOrderId="b1")
@@ -169,10 +167,10 @@ async def test_the_maker_hears_of_the_same_trade(listener, bob):
     assert balances["B"][0] == {"a": "COIN", "f": "1", "l": "0"}
 
 
-async def test_all_balances_that_an_entry_changed_are_told(listener, bob, direct):
+async def test_all_balances_that_an_entry_changed_are_told(listener, bob, node):
     order = {"op": "new", "symbol": "SPOT", "account": "alice", "side": "buy", "price": "90", "quantity": "10"}
     deposit = {"op": "deposit", "account": "alice", "asset": "EUR", "amount": "5", "reference": "w2"}
-    await direct.post("/v1/commands", json=[{"op": "add_asset", "asset": "EUR", "decimals": 0}, order, deposit])
+    await node.post("/v1/commands", json=[{"op": "add_asset", "asset": "EUR", "decimals": 0}, order, deposit])
     new, balances = await listener.events(2)
     assert new["x"] == "NEW"
     assert {one["a"]: one["f"] for one in balances["B"]} == {"COIN": "0", "USD": "99.10", "EUR": "5"}
@@ -185,9 +183,9 @@ async def test_all_balances_that_an_entry_changed_are_told(listener, bob, direct
     assert fees == [{"a": "USD", "f": "1.35", "l": "0.00"}]
 
 
-async def test_an_order_from_before_the_subscription_keeps_its_time(alice, url, direct_service):
+async def test_an_order_from_before_the_subscription_keeps_its_time(alice, url, service):
     resting = await alice.place("BUY", 1, "5.00")
-    async with open_ws(url, direct_service, "alice") as client:
+    async with open_ws(url, service, "alice") as client:
         await client.done("userDataStream.subscribe.signature", **client.signed())
         await client.done("order.cancel", **client.signed(symbol="SPOT", orderId=str(resting["orderId"])))
         canceled, balances = await client.events(2)
@@ -210,8 +208,8 @@ async def test_an_order_stopped_by_an_own_one_has_expired_too(listener):
     await listener.done("order.place", **listener.signed(**LIMIT, side="BUY", quantity="1", price="5"))
     await listener.events(2)
     terms = {**LIMIT, "side": "SELL", "quantity": "1", "price": "5", "selfTradePreventionMode": "EXPIRE_MAKER"}
-    direct = listener.service
-    direct.execute(Deposit("alice", "COIN", Number(1, 0), "w2"))
+    service = listener.service
+    service.execute(Deposit("alice", "COIN", Number(1, 0), "w2"))
     assert (await listener.events(1))[0]["B"] == [{"a": "COIN", "f": "1", "l": "0"}]
     await listener.done("order.place", **listener.signed(**terms))
     new, expired = await listener.events(2)
@@ -237,9 +235,9 @@ async def test_a_triggered_stop_and_the_next_tip_of_an_iceberg_are_not_told(list
     ]
 
 
-async def test_the_answer_to_a_subscription_comes_before_any_event(alice, url, direct_service):
+async def test_the_answer_to_a_subscription_comes_before_any_event(alice, url, service):
     await alice.place("BUY", 1, "5.00")  # The node asks its history about this order first.
-    async with open_ws(url, direct_service, "alice") as client:
+    async with open_ws(url, service, "alice") as client:
         subscription = await client.say("userDataStream.subscribe.signature", **client.signed())
         await client.say("order.place", **client.signed(**LIMIT, side="BUY", quantity="1", price="6"))
         messages = [await client.hear() for _ in range(4)]
@@ -247,7 +245,7 @@ async def test_the_answer_to_a_subscription_comes_before_any_event(alice, url, d
     assert kinds.index(subscription) < kinds.index("executionReport") < kinds.index("outboundAccountPosition")
 
 
-async def test_an_account_is_told_once_however_often_the_client_subscribes(listener, direct_service):
+async def test_an_account_is_told_once_however_often_the_client_subscribes(listener, service):
     assert await listener.done("userDataStream.subscribe.signature", **listener.signed()) == {"subscriptionId": 0}
     listener.key = "bob"
     assert await listener.done("userDataStream.subscribe.signature", **listener.signed()) == {"subscriptionId": 1}
@@ -255,32 +253,29 @@ async def test_an_account_is_told_once_however_often_the_client_subscribes(liste
     assert await listener.done("userDataStream.unsubscribe", subscriptionId=1) == {}
     terminated = await listener.hear()
     assert (terminated["subscriptionId"], terminated["event"]["e"]) == (1, "eventStreamTerminated")
-    direct_service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
-    direct_service.execute(Deposit("bob", "USD", Number(1, 0), "w2"))
-    direct_service.execute(Deposit("alice", "USD", Number(1, 0), "w3"))
+    service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
+    service.execute(Deposit("bob", "USD", Number(1, 0), "w2"))
+    service.execute(Deposit("alice", "USD", Number(1, 0), "w3"))
     assert [event["B"][0]["f"] for event in await listener.events(2)] == ["1002.00", "1002.00"]
 
 
-async def test_a_client_that_has_missed_events_must_connect_again(listener, direct_service):
+async def test_a_client_that_has_missed_events_must_connect_again(listener, service):
     """It then asks for its orders."""
-    other = DirectService(make_config())
-    other.restore(StateMachine.from_snapshot(direct_service.state.to_snapshot()))
-    other.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
-    direct_service.restore(other.state)
+    with service.by_snapshot():
+        service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
     with pytest.raises(ConnectionClosed):
         await listener.hear()
     assert listener.connection.close_code == 4008
 
 
 async def test_a_client_that_reads_too_slowly_must_connect_again():
-    service = DirectService(make_config(subscriber_backlog_bytes=4096))
+    service = MemoryNode(make_config(subscriber_backlog_bytes=4096))
     app, listener = with_binance(service), free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
     figures = app.desk.delivery.figures
     async with serve(app, listener) as url, open_deaf_stream(url, PATH) as deaf:
         client = WsClient(deaf.connection, service, "alice")
         await client.say("userDataStream.subscribe.signature", **client.signed())
-        service.execute(RaiseLevel(NEWEST_LEVEL))
         service.execute(AddAsset("USD", 2))
         async with asyncio.timeout(10):
             while not figures.dropped:
@@ -291,9 +286,8 @@ async def test_a_client_that_reads_too_slowly_must_connect_again():
         assert code == 4008
 
 
-async def test_a_node_that_is_cut_off_sends_its_listeners_to_another_one(listener, direct_service, monkeypatch):
-    monkeypatch.setattr(staleness, "SPREAD_S", 0.0)
-    direct_service.stale_since = START_TIME
+async def test_a_node_that_is_cut_off_sends_its_listeners_to_another_one(listener, service):
+    service.stale_since = START_TIME
     with pytest.raises(ConnectionClosed):
         await listener.hear()
     assert listener.connection.close_code == 4009
@@ -315,7 +309,7 @@ async def test_when_its_key_is_revoked_a_client_hears_that_and_nothing_more(keye
         assert not client.heard
 
 
-async def test_a_connection_that_has_ended_leaves_nothing_behind(url, direct_service):
+async def test_a_connection_that_has_ended_leaves_nothing_behind(url, service):
     """Nor any cycle, which a node's garbage collector would not find."""
 
     def left() -> int:
@@ -325,10 +319,10 @@ async def test_a_connection_that_has_ended_leaves_nothing_behind(url, direct_ser
     gc.disable()
     try:
         before = left()
-        async with open_ws(url, direct_service, "alice") as client:
+        async with open_ws(url, service, "alice") as client:
             await client.done("session.logon", **client.signed())
             await client.done("userDataStream.subscribe")
-            direct_service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
+            service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
             await client.events(1)
             assert left() == before + 2
             await client.say("userDataStream.subscribe.signature", **{**client.signed(), "apiKey": "bob"})

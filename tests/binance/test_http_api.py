@@ -9,7 +9,7 @@ from raftbook.config.cluster import BinanceConfig
 from raftbook.config.cluster_file import load_config
 from raftbook.process.node_app import server_of
 from tests.binance.test_market import enter, get
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order
 from tests.support.server import free_listener, url_of, with_binance
 
@@ -43,23 +43,23 @@ def both(code, msg):
         ("../../fapi/v1/exchangeInfo", 404, both(-1020, "This operation is not supported.")),
     ],
 )
-async def test_what_is_wrong_is_said_as_binance_says_it(direct, path, status, answer):
-    response = await direct.get(f"/api/v3/{path}")
+async def test_what_is_wrong_is_said_as_binance_says_it(node, path, status, answer):
+    response = await node.get(f"/api/v3/{path}")
     assert (response.status_code, response.json()) == (status, answer)
     assert response.headers["content-type"] == "application/json"
 
 
-async def test_a_body_is_a_form_whatever_it_is_called_and_the_query_wins(direct):
-    await enter(direct, order(symbol="SPOT", price="0.01", quantity="1"))
+async def test_a_body_is_a_form_whatever_it_is_called_and_the_query_wins(node):
+    await enter(node, order(symbol="SPOT", price="0.01", quantity="1"))
     body = {"content": "symbol=SPOT&limit=NONE", "headers": {"Content-Type": "application/json"}}
-    response = await direct.request("GET", "/api/v3/depth?limit=5", **body)
+    response = await node.request("GET", "/api/v3/depth?limit=5", **body)
     assert response.json()["bids"] == [["0.01", "1"]]
-    nothing = await direct.get("/api/v3/depth?symbol=SPOT", headers={"Content-Type": "application/json"})
+    nothing = await node.get("/api/v3/depth?symbol=SPOT", headers={"Content-Type": "application/json"})
     assert nothing.status_code == 200
 
 
 async def test_requests_are_counted_and_limited_as_everywhere():
-    service = DirectService(make_config(address_requests_per_s=3))
+    service = MemoryNode(make_config(address_requests_per_s=3))
     app = with_binance(service)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         (limit,) = (await get(client, "exchangeInfo"))["rateLimits"]
@@ -71,17 +71,17 @@ async def test_requests_are_counted_and_limited_as_everywhere():
         assert refused.headers["Retry-After"] == "1"
 
 
-async def test_web_pages_of_others_and_their_host_names_are_refused(direct):
+async def test_web_pages_of_others_and_their_host_names_are_refused(node):
     for headers in ({"Host": "evil.example"}, {"Origin": "http://evil.example"}):
-        response = await direct.post("/api/v3/order", headers=headers)
+        response = await node.post("/api/v3/order", headers=headers)
         assert response.status_code == 403
         assert response.json()["code"] == -1000
 
 
-async def test_requests_are_in_the_metrics_by_their_route(direct):
-    await direct.get("/api/v3/ping")
-    await direct.get("/api/v3/nothing")
-    metrics = (await direct.get("/metrics")).text
+async def test_requests_are_in_the_metrics_by_their_route(node):
+    await node.get("/api/v3/ping")
+    await node.get("/api/v3/nothing")
+    metrics = (await node.get("/metrics")).text
     assert 'raftbook_http_requests_total{method="GET",route="/api/v3/ping",status="200"} 1.0' in metrics
     assert 'raftbook_http_requests_total{method="GET",route="/api/v3/depth",status="500"} 0.0' in metrics
 
@@ -91,10 +91,10 @@ async def test_a_node_serves_it_where_the_configuration_says_so(is_enabled):
     config = make_config()
     config = type(config)(cluster=config.cluster, nodes=config.nodes, binance=BinanceConfig(enabled=is_enabled))
     listener = free_listener()
-    server = server_of(DirectService(config))
+    server = server_of(MemoryNode(config))
     server.start([listener])
     try:
-        async with httpx.AsyncClient(base_url=url_of(listener)) as client:
+        async with httpx.AsyncClient(base_url=url_of(listener), verify=False) as client:
             assert (await client.get("/api/v3/ping")).status_code == (200 if is_enabled else 404)
             assert (await client.get("/v1/instruments")).status_code == 200
     finally:
@@ -111,7 +111,7 @@ def test_it_is_on_in_the_markets_with_play_money():
     }
 
 
-async def test_head_is_answered_like_get_and_changes_nothing(direct):
-    whole, head = await direct.get("/api/v3/ping"), await direct.head("/api/v3/ping")
+async def test_head_is_answered_like_get_and_changes_nothing(node):
+    whole, head = await node.get("/api/v3/ping"), await node.head("/api/v3/ping")
     assert (head.status_code, head.headers["content-length"]) == (200, whole.headers["content-length"])
-    assert (await direct.head("/api/v3/order/test")).status_code == (await direct.get("/api/v3/order/test")).status_code
+    assert (await node.head("/api/v3/order/test")).status_code == (await node.get("/api/v3/order/test")).status_code

@@ -12,9 +12,11 @@ import pytest
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import RevokeKey, Tick
 from raftbook.vocabulary.types import Role
+from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done, ed25519, refused
 from tests.support.api_keys import KeyAuth, creation_of, key_of
 from tests.support.keyed_venue import ADMIN, ALICE, ALICES_READER, BOB, BOTH, READER
+from tests.support.memory_node import MemoryNode
 from tests.support.server import with_binance
 
 LIMIT = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": "1", "price": "9.50"}
@@ -41,6 +43,14 @@ async def client(service):
 @pytest.fixture
 async def alice(client, service):
     return Trader(client, service, ALICE)
+
+
+@pytest.fixture
+async def carol():
+    """At a node that requires no keys."""
+    service = MemoryNode()
+    async with open_market(service) as client:
+        yield Trader(client, service, "carol")
 
 
 @pytest.mark.parametrize("place", ["query", "body"])
@@ -158,7 +168,7 @@ async def test_a_request_is_valid_for_its_window(alice, late_ms, window, expecte
 
 async def test_the_log_keeps_the_promise_of_the_window_too(alice):
     text = alice.signed(**LIMIT, recvWindow=3000)
-    alice.service.pass_time(3 * 10**9)  # Of the log alone: the order waits so long for its place there.
+    alice.service.entry_takes_ns = 4 * 10**9  # The order waits so long for its place there.
     assert refused(await alice.send("POST", "order", text)) == LATE
 
 
@@ -172,8 +182,7 @@ async def test_a_copy_of_a_request_does_not_trade_twice(alice):
     assert another["orderId"] != first["orderId"]
 
 
-async def test_where_no_keys_are_required_the_key_is_the_account(direct, direct_service):
-    carol = Trader(direct, direct_service, "carol")
+async def test_where_no_keys_are_required_the_key_is_the_account(carol):
     limit = {**LIMIT, "side": "SELL"}
     answer = refused(await carol.ask("POST", "order", **limit))
     assert answer == (400, -2010, "Account has insufficient balance for requested action.")

@@ -23,9 +23,9 @@ async def play(client, service):
     return start
 
 
-async def test_every_minute_since_the_first_trade_has_a_candle(direct, direct_service):
-    start = await play(direct, direct_service)
-    found = await get(direct, "klines", symbol="SPOT", interval="1m")
+async def test_every_minute_since_the_first_trade_has_a_candle(node, service):
+    start = await play(node, service)
+    found = await get(node, "klines", symbol="SPOT", interval="1m")
     first, second, third, *_ = found
     assert first == [
         start, "10.00", "11.00", "10.00", "11.00", "3", start + MINUTE_MS - 1, "31.00", 2, "3", "31.00", "0"
@@ -35,15 +35,15 @@ async def test_every_minute_since_the_first_trade_has_a_candle(direct, direct_se
     assert third[7:] == ["0.00", 0, "0", "0.00", "0"]
     assert [candle[0] for candle in found] == [start + minute * MINUTE_MS for minute in range(7)]
     assert [candle[4] for candle in found] == ["11.00", "9.00", "9.00", "9.00", "12.00", "12.00", "12.00"]
-    assert await get(direct, "uiKlines", symbol="SPOT", interval="1m") == found
+    assert await get(node, "uiKlines", symbol="SPOT", interval="1m") == found
 
 
-async def test_a_client_can_page_from_any_time_on(direct, direct_service):
-    start = await play(direct, direct_service)
-    found = await get(direct, "klines", symbol="SPOT", interval="1m")
+async def test_a_client_can_page_from_any_time_on(node, service):
+    start = await play(node, service)
+    found = await get(node, "klines", symbol="SPOT", interval="1m")
 
     async def ask(**parameters):
-        return await get(direct, "klines", symbol="SPOT", interval="1m", **parameters)
+        return await get(node, "klines", symbol="SPOT", interval="1m", **parameters)
 
     assert await ask(startTime=0, limit=1) == found[:1], "so clients find out when trading began"
     paged, at = [], start - 10 * MINUTE_MS
@@ -58,23 +58,23 @@ async def test_a_client_can_page_from_any_time_on(direct, direct_service):
     assert await ask(endTime=start - 1) == []
 
 
-async def test_all_intervals_of_binance_but_seconds_are_there(direct, direct_service):
-    start = await play(direct, direct_service)
+async def test_all_intervals_of_binance_but_seconds_are_there(node, service):
+    start = await play(node, service)
     for interval in ["1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w", "1M"]:
-        found = await get(direct, "klines", symbol="SPOT", interval=interval)
+        found = await get(node, "klines", symbol="SPOT", interval=interval)
         assert found[0][0] <= start <= found[0][6], interval
         assert sum(int(candle[5]) for candle in found) == 5
         assert [after[0] for after in found[1:]] == [before[6] + 1 for before in found[:-1]]
-    answer = await direct.get("/api/v3/klines", params={"symbol": "SPOT", "interval": "1s"})
+    answer = await node.get("/api/v3/klines", params={"symbol": "SPOT", "interval": "1s"})
     assert (answer.status_code, answer.json()) == (400, {"code": -1120, "msg": "Invalid interval."})
 
 
-async def test_the_average_price_is_that_of_five_minutes_or_the_last(direct, direct_service):
-    assert await get(direct, "avgPrice", symbol="SPOT") == {"mins": 5, "price": "0.00", "closeTime": 0}
-    await trade(direct, 1, "10.00", "2")
-    await trade(direct, 2, "11.00")
-    average = await get(direct, "avgPrice", symbol="SPOT")
-    assert (average["price"], average["closeTime"]) == ("10.333333", direct_service.log_time_now // 10**6)
-    direct_service.pass_time(10 * MINUTE_NS)
-    await direct.post("/v1/orders", json={"symbol": "SPOT", "side": "buy", "price": "0.01", "quantity": "1"})
-    assert (await get(direct, "avgPrice", symbol="SPOT"))["price"] == "11.00"
+async def test_the_average_price_is_that_of_five_minutes_or_the_last(node, service):
+    assert await get(node, "avgPrice", symbol="SPOT") == {"mins": 5, "price": "0.00", "closeTime": 0}
+    await trade(node, 1, "10.00", "2")
+    await trade(node, 2, "11.00")
+    average = await get(node, "avgPrice", symbol="SPOT")
+    assert (average["price"], average["closeTime"]) == ("10.333333", service.state.exchange.time // 10**6)
+    service.pass_time(10 * MINUTE_NS)
+    await node.post("/v1/orders", json={"symbol": "SPOT", "side": "buy", "price": "0.01", "quantity": "1"})
+    assert (await get(node, "avgPrice", symbol="SPOT"))["price"] == "11.00"

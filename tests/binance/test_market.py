@@ -178,15 +178,15 @@ async def test_trades_are_the_latest_or_those_from_an_id_or_a_time_on(node):
     assert await get(node, "aggTrades", symbol="SPOT", endTime=third, limit=2) == until[-2:]
 
 
-async def test_the_ticker_is_about_the_last_24_hours(direct, direct_service):
+async def test_the_ticker_is_about_the_last_24_hours(node, service):
     hour_ns = 3600 * 10**9
-    await trade(direct, 1, "8.00")
-    direct_service.pass_time(25 * hour_ns)
+    await trade(node, 1, "8.00")
+    service.pass_time(25 * hour_ns)
     for number, price in enumerate(("10.00", "12.00", "9.00"), 2):
-        last = await trade(direct, number, price, "2" if number == 3 else "1")
-    await enter(direct, order("a9", symbol="SPOT", price="8.50", quantity="1"))
-    now = direct_service.log_time_now // 10**6
-    full = await get(direct, "ticker/24hr", symbol="SPOT")
+        last = await trade(node, number, price, "2" if number == 3 else "1")
+    await enter(node, order("a9", symbol="SPOT", price="8.50", quantity="1"))
+    now = service.log_time_now // 10**6
+    full = await get(node, "ticker/24hr", symbol="SPOT")
     assert full == {
         "symbol": "SPOT",
         "priceChange": "-1.00",
@@ -210,29 +210,29 @@ async def test_the_ticker_is_about_the_last_24_hours(direct, direct_service):
         "lastId": last["events"][-1]["trade_id"],
         "count": 3,
     }
-    (mini,) = await get(direct, "ticker/24hr", type="MINI")
+    (mini,) = await get(node, "ticker/24hr", type="MINI")
     assert mini.items() <= full.items()
     assert "priceChange" not in mini
 
 
-async def test_an_instrument_can_be_added_while_tickers_are_made(direct, direct_service, monkeypatch):
-    ask, added = direct_service.history.ask, command_from_json(dumps({"op": "add_instrument", **ACME, **ASSETS}))
+async def test_an_instrument_can_be_added_while_tickers_are_made(node, service, monkeypatch):
+    ask, added = service.history.ask, command_from_json(dumps({"op": "add_instrument", **ACME, **ASSETS}))
 
     async def ask_while_one_is_added(*question, **options):
-        direct_service.execute(added)
+        service.execute(added)
         return await ask(*question, **options)
 
-    monkeypatch.setattr(direct_service.history, "ask", ask_while_one_is_added)
-    assert [ticker["symbol"] for ticker in await get(direct, "ticker/24hr")] == ["SPOT"]
+    monkeypatch.setattr(service.history, "ask", ask_while_one_is_added)
+    assert [ticker["symbol"] for ticker in await get(node, "ticker/24hr")] == ["SPOT"]
 
 
-async def test_a_market_without_trades_has_a_ticker_too(direct, direct_service):
-    empty = await get(direct, "ticker/24hr", symbol="SPOT")
+async def test_a_market_without_trades_has_a_ticker_too(node, service):
+    empty = await get(node, "ticker/24hr", symbol="SPOT")
     assert (empty["lastPrice"], empty["count"], empty["firstId"], empty["lastId"]) == ("0.00", 0, -1, -1)
-    await trade(direct, 1, "8.00")
-    direct_service.pass_time(25 * 3600 * 10**9)
-    await direct.post("/v1/orders", json=order("a2", symbol="SPOT", price="7.00"))
-    quiet = await get(direct, "ticker/24hr", symbol="SPOT")
+    await trade(node, 1, "8.00")
+    service.pass_time(25 * 3600 * 10**9)
+    await node.post("/v1/orders", json=order("a2", symbol="SPOT", price="7.00"))
+    quiet = await get(node, "ticker/24hr", symbol="SPOT")
     assert (quiet["openPrice"], quiet["lastPrice"], quiet["prevClosePrice"]) == ("8.00",) * 3
     assert (quiet["count"], quiet["volume"], quiet["weightedAvgPrice"]) == (0, "0", "0.00")
     assert (quiet["firstId"], quiet["lastId"], quiet["lastQty"]) == (-1, -1, "0")

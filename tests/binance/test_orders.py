@@ -8,7 +8,7 @@ from raftbook.doors.binance.common.errors import fault_of
 from raftbook.errors import NoQuorumError, NotHeldError, NotReadyError, StorageFullError
 from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done, refused
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 
 MISSING = "Mandatory parameter '{}' was not sent, was empty/null, or malformed."
 NOT_REQUIRED = "Parameter '{}' sent when not required."
@@ -108,19 +108,19 @@ async def test_a_stop_whose_condition_holds_already_trades_at_once(alice, bob):
     assert (stop["status"], len(stop["fills"])) == ("FILLED", 1)
 
 
-async def test_orders_that_binance_does_not_have_are_shown_as_good_till_canceled(alice, direct):
+async def test_orders_that_binance_does_not_have_are_shown_as_good_till_canceled(alice, node):
     terms = {"symbol": "SPOT", "account": "alice", "side": "buy", "quantity": "1", "price": "9"}
     for number, terms_of_time in enumerate(({"time_in_force": "day"}, {"time_in_force": "gtd", "expire_time": 2**62})):
-        entered = await direct.post("/v1/orders", json=terms | terms_of_time | {"client_order_id": f"n{number}"})
+        entered = await node.post("/v1/orders", json=terms | terms_of_time | {"client_order_id": f"n{number}"})
         assert entered.status_code == 200, entered.text
     assert [order["timeInForce"] for order in await alice.get("openOrders")] == ["GTC", "GTC"]
 
 
-async def test_orders_that_their_owner_canceled_are_canceled_and_others_have_expired(alice, bob, direct):
+async def test_orders_that_their_owner_canceled_are_canceled_and_others_have_expired(alice, bob, node):
     async def status_after(method, path, **request):
         order_id = (await alice.place("BUY", 3, "9"))["orderId"]
         await bob.place("SELL", 1, "9")
-        response = await direct.request(method, f"/v1/{path.format(order_id)}", **request)
+        response = await node.request(method, f"/v1/{path.format(order_id)}", **request)
         assert response.status_code == 200, response.text
         return (await alice.get("order", symbol="SPOT", orderId=order_id))["status"]
 
@@ -203,11 +203,11 @@ async def test_a_node_that_may_be_behind_does_not_refuse_a_symbol_for_good(alice
         ({}, "MAX_NUM_ORDERS"),
     ],
 )
-async def test_the_limits_of_an_instrument_are_binances_filters(alice, bob, direct, changes, rule):
+async def test_the_limits_of_an_instrument_are_binances_filters(alice, bob, node, changes, rule):
     limits = {"min_quantity": "4", "max_quantity": "500", "min_notional": "40", "max_notional": "4500"}
     limits |= {"price_band": "5", "max_open_orders": 1, "base_asset": "COIN", "quote_asset": "USD"}
     name = {"symbol": "LIMITED", "price_decimals": 2, "quantity_decimals": 0}
-    created = await direct.post("/v1/instruments", json=name | limits)
+    created = await node.post("/v1/instruments", json=name | limits)
     assert created.status_code == 200, created.text
     await bob.place("SELL", 5, "10.00", symbol="LIMITED")
     await alice.place("BUY", 5, "10.00", symbol="LIMITED")
@@ -217,15 +217,14 @@ async def test_the_limits_of_an_instrument_are_binances_filters(alice, bob, dire
     assert refused(response) == (400, -1013, f"Filter failure: {rule}")
 
 
-async def test_a_closed_market_takes_nothing(alice, direct):
+async def test_a_closed_market_takes_nothing(alice, node):
     for status in ("halted", "auction", "closed"):
-        await direct.patch("/v1/instruments/SPOT", json={"status": status})
+        await node.patch("/v1/instruments/SPOT", json={"status": status})
         response = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=1)
         assert refused(response) == (400, -2010, "Market is closed.")
 
 
-async def test_an_order_whose_outcome_is_unknown_is_said_to_be_so(alice, monkeypatch):
-    monkeypatch.setattr("raftbook.doors.binance.handlers.orders.TIMEOUT_S", 0.01)
+async def test_an_order_whose_outcome_is_unknown_is_said_to_be_so(alice):
     alice.service.stall()
     response = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=1)
     status, code, msg = refused(response)
@@ -278,7 +277,7 @@ async def test_an_order_is_canceled_by_either_id_or_by_both_if_they_fit(alice):
     assert done(await alice.send("DELETE", "order", body=in_body))["status"] == "CANCELED"
 
 
-async def test_an_order_that_is_closed_unknown_or_of_another_is_not_canceled(alice, bob, direct):
+async def test_an_order_that_is_closed_unknown_or_of_another_is_not_canceled(alice, bob, node):
     bobs = await bob.place("SELL", 1, "10.00")
     filled = await alice.place("BUY", 1, "10.00")
     resting = await bob.place("SELL", 1, "10.00")
@@ -376,7 +375,7 @@ async def test_orders_are_counted_for_ten_seconds(alice):
 
 
 async def test_an_account_sees_how_many_orders_it_may_send():
-    service = DirectService(make_config(key_requests_per_s=5))
+    service = MemoryNode(make_config(key_requests_per_s=5))
     async with open_market(service) as client:
         alice = Trader(client, service, "alice")
         await alice.place("BUY", 1, "9")

@@ -14,14 +14,13 @@ from websockets.exceptions import ConnectionClosed
 
 from raftbook.config.cluster import BinanceConfig
 from raftbook.desk.feeds import staleness
-from raftbook.doors.binance import streams
 from raftbook.doors.binance.market_streams import Stream
 from raftbook.process.node_app import server_of
 from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.binance.conftest import open_market
 from tests.binance.test_klines import MINUTE_MS, MINUTE_NS
 from tests.binance.test_market import enter, get, trade
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
 from tests.support.server import free_listener, serve, url_of, with_binance
 from tests.support.stream_client import open_deaf_stream
@@ -31,13 +30,12 @@ PATIENCE_S = 20.0
 
 
 @pytest.fixture
-def gateway(direct_service):
-    return with_binance(direct_service)
+def gateway(service):
+    return with_binance(service)
 
 
 @pytest.fixture
-async def url(gateway, direct, direct_service, monkeypatch):
-    monkeypatch.setattr(streams, "TICK_S", 0.01)
+async def url(gateway, node, service):
     async with serve(gateway) as url:
         yield url.replace("http", "ws")
 
@@ -65,7 +63,7 @@ async def read(url, path):
         yield Reader(connection)
 
 
-async def test_a_client_subscribes_lists_and_unsubscribes(direct, url):
+async def test_a_client_subscribes_lists_and_unsubscribes(node, url):
     async with read(url, "/ws") as reader:
         trades = "spot@trade"
         assert await reader.ask("SUBSCRIBE", trades, "spot@depth@100ms", id="as it came") == {
@@ -74,42 +72,42 @@ async def test_a_client_subscribes_lists_and_unsubscribes(direct, url):
         }
         assert await reader.ask("LIST_SUBSCRIPTIONS", id=7) == {"result": [trades, "spot@depth@100ms"], "id": 7}
         assert await reader.ask("UNSUBSCRIBE", "spot@depth@100ms", "no@subscription") == {"result": None, "id": 1}
-        await trade(direct, 1, "10.00")
+        await trade(node, 1, "10.00")
         assert (await reader.hear())["e"] == "trade"
         await reader.ask("UNSUBSCRIBE", trades)
-        await trade(direct, 2, "10.00")
+        await trade(node, 2, "10.00")
         await reader.hear_nothing_more()
 
 
-async def test_events_have_the_name_of_their_stream_at_stream_and_where_a_client_wants_it(direct, url):
+async def test_events_have_the_name_of_their_stream_at_stream_and_where_a_client_wants_it(node, url):
     async with read(url, "/stream?streams=spot@trade/spot@aggTrade") as both, read(url, "/ws/spot@trade") as bare:
         assert await both.ask("GET_PROPERTY", "combined") == {"result": True, "id": 1}
         assert await bare.ask("GET_PROPERTY", "combined") == {"result": False, "id": 1}
-        await trade(direct, 1, "10.00")
+        await trade(node, 1, "10.00")
         first, second = await both.hear(), await both.hear()
         assert [first["stream"], second["stream"]] == ["spot@trade", "spot@aggTrade"]
         assert first["data"] == await bare.hear()
         assert await bare.ask("SET_PROPERTY", "combined", True) == {"result": None, "id": 1}
-        await trade(direct, 2, "10.00")
+        await trade(node, 2, "10.00")
         assert await bare.hear() == await both.hear()
 
 
 @pytest.mark.parametrize(
     "name", ["0", "none@trade", "spot@nothing", "spot@kline_1s", "SPOT@trade", "spot@depth7", "!ticker@arr", ""]
 )
-async def test_what_is_no_stream_is_accepted_and_silent(direct, url, name):
+async def test_what_is_no_stream_is_accepted_and_silent(node, url, name):
     """Also `!ticker@arr`, which Binance no longer has."""
     async with read(url, f"/ws/{name}") as reader, read(url, f"/stream?streams={name}/spot@trade") as other:
         assert (await reader.ask("SUBSCRIBE", name))["result"] is None
         await other.ask("LIST_SUBSCRIPTIONS")
-        await trade(direct, 1, "10.00")
+        await trade(node, 1, "10.00")
         assert (await other.hear())["stream"] == "spot@trade"
         await reader.ask("UNSUBSCRIBE", name)
         await reader.hear_nothing_more()
 
 
-async def test_a_node_that_does_not_know_its_instruments_yet_sends_clients_away(direct_service, url):
-    direct_service.is_behind = True
+async def test_a_node_that_does_not_know_its_instruments_yet_sends_clients_away(service, url):
+    service.is_behind = True
     async with read(url, "/ws/spot@trade") as reader:
         with pytest.raises(ConnectionClosed) as closed:
             await reader.hear()
@@ -160,13 +158,13 @@ async def test_every_stream_has_its_names(url):
 # --- Trades and books -------------------------------------------------------------------------------------------------
 
 
-async def test_every_trade_is_told_once(direct, url):
+async def test_every_trade_is_told_once(node, url):
     async with read(url, "/ws/spot@trade") as trades, read(url, "/ws/spot@aggTrade") as aggregates:
         for reader in (trades, aggregates):
             await reader.ask("LIST_SUBSCRIPTIONS")
         for number in range(3):
-            report = await trade(direct, number, f"{10 + number}.00")
-        expected = await get(direct, "aggTrades", **AT)
+            report = await trade(node, number, f"{10 + number}.00")
+        expected = await get(node, "aggTrades", **AT)
         told = [await aggregates.hear() for _ in range(3)]
         assert [{name: one[name] for name in "apqflTmM"} for one in told] == expected
         assert told[0].keys() - expected[0].keys() == {"e", "E", "s"}
@@ -178,18 +176,16 @@ async def test_every_trade_is_told_once(direct, url):
         }  # fmt: skip
 
 
-async def test_book_updates_continue_a_book_from_any_node_without_a_gap(direct, url):
+async def test_book_updates_continue_a_book_from_any_node_without_a_gap(node, url):
     """`U` is the `u` before plus one, and begins behind the sequence of the subscription."""
-    await enter(direct, order("a0", price="9.00", quantity="1", **AT))
+    await enter(node, order("a0", price="9.00", quantity="1", **AT))
     async with read(url, "/ws/spot@depth@100ms") as reader:
         await reader.ask("LIST_SUBSCRIPTIONS")
-        before = await get(direct, "depth", **AT)
-        await enter(
-            direct, order("a1", price="9.00", quantity="2", **AT), sell("b1", price="11.00", quantity="4", **AT)
-        )
+        before = await get(node, "depth", **AT)
+        await enter(node, order("a1", price="9.00", quantity="2", **AT), sell("b1", price="11.00", quantity="4", **AT))
         first = await reader.hear()
         assert first.pop("E") > 0
-        after = await get(direct, "depth", **AT)
+        after = await get(node, "depth", **AT)
         assert first == {
             "e": "depthUpdate",
             "s": "SPOT",
@@ -199,21 +195,21 @@ async def test_book_updates_continue_a_book_from_any_node_without_a_gap(direct, 
             "a": [["11.00", "4"]],
         }
         # This changes no level, so nothing is sent.
-        await enter(direct, order("a2", price="9.00", quantity="5", time_in_force="ioc", **AT))
+        await enter(node, order("a2", price="9.00", quantity="5", time_in_force="ioc", **AT))
         async with read(url, "/ws/spot@depth@100ms") as second:
             await second.ask("LIST_SUBSCRIPTIONS")
-            between = await get(direct, "depth", **AT)
+            between = await get(node, "depth", **AT)
             assert between["lastUpdateId"] > first["u"]
-            await direct.request("DELETE", "/v1/orders", params={"account": "bob"})
+            await node.request("DELETE", "/v1/orders", params={"account": "bob"})
             told = await reader.hear()
             assert (told["U"], told["b"], told["a"]) == (first["u"] + 1, [], [["11.00", "0"]])
             assert await second.hear() == told | {"U": between["lastUpdateId"] + 1}
-    last = await get(direct, "depth", **AT)
+    last = await get(node, "depth", **AT)
     assert told["u"] == last["lastUpdateId"]
 
 
 async def test_a_gap_tells_a_client_that_the_node_has_forgotten_updates():
-    service = DirectService(make_config(feed_events_kept=4))
+    service = MemoryNode(make_config(feed_events_kept=4))
     app = with_binance(service)
     async with open_market(service) as client, serve(app) as url, read(url.replace("http", "ws"), "/ws") as reader:
         await reader.ask("SUBSCRIBE", "spot@depth")
@@ -225,28 +221,28 @@ async def test_a_gap_tells_a_client_that_the_node_has_forgotten_updates():
         assert first["u"] + 1 < second["U"] <= second["u"] == (await get(client, "depth", **AT))["lastUpdateId"]
 
 
-async def test_the_best_levels_are_told_at_once_and_when_they_change(direct, url):
-    await enter(direct, *(order(f"a{number}", price=f"{number + 1}.00", quantity="1", **AT) for number in range(8)))
+async def test_the_best_levels_are_told_at_once_and_when_they_change(node, url):
+    await enter(node, *(order(f"a{number}", price=f"{number + 1}.00", quantity="1", **AT) for number in range(8)))
     async with read(url, "/ws/spot@depth5@100ms") as levels, read(url, "/ws/spot@bookTicker") as best:
-        book = await get(direct, "depth", limit=5, **AT)
+        book = await get(node, "depth", limit=5, **AT)
         assert await levels.hear() == book
         ticker = {"u": book["lastUpdateId"], "s": "SPOT", "b": "8.00", "B": "1", "a": "0.00", "A": "0"}
         assert await best.hear() == ticker
-        await enter(direct, order("below", price="0.50", quantity="1", **AT))
-        await enter(direct, sell("b1", price="20.00", quantity="3", **AT))
-        assert await levels.hear() == await get(direct, "depth", limit=5, **AT)
+        await enter(node, order("below", price="0.50", quantity="1", **AT))
+        await enter(node, sell("b1", price="20.00", quantity="3", **AT))
+        assert await levels.hear() == await get(node, "depth", limit=5, **AT)
         assert await best.hear() == ticker | {"u": ticker["u"] + 2, "a": "20.00", "A": "3"}
 
 
 # --- Each second ------------------------------------------------------------------------------------------------------
 
 
-async def test_a_candle_is_told_with_its_trades_and_again_when_it_has_ended(direct, direct_service, url):
+async def test_a_candle_is_told_with_its_trades_and_again_when_it_has_ended(node, service, url):
     """Also one without trades: some clients wait for `x`."""
-    direct_service.pass_time(-direct_service.log_time_now % MINUTE_NS)
-    await trade(direct, 1, "10.00", "2")
+    service.pass_time(-service.log_time_now % MINUTE_NS)
+    await trade(node, 1, "10.00", "2")
     async with read(url, "/ws/spot@kline_1m") as reader:
-        start = direct_service.log_time_now // MINUTE_NS * MINUTE_MS
+        start = service.log_time_now // MINUTE_NS * MINUTE_MS
         event = await reader.hear()
         assert (event["e"], event["s"]) == ("kline", "SPOT")
         assert event["k"] == {
@@ -254,22 +250,22 @@ async def test_a_candle_is_told_with_its_trades_and_again_when_it_has_ended(dire
             "o": "10.00", "c": "10.00", "h": "10.00", "l": "10.00", "v": "2", "n": 1, "x": False,
             "q": "20.00", "V": "2", "Q": "20.00", "B": "0",
         }  # fmt: skip
-        await trade(direct, 2, "11.00")
+        await trade(node, 2, "11.00")
         while (event := await reader.hear())["k"]["n"] == 1:
             pass
         assert (event["k"]["f"], event["k"]["L"], event["k"]["h"]) == (1, 2, "11.00")
-        direct_service.pass_time(2 * MINUTE_NS)
-        await enter(direct, order("a9", price="1.00", quantity="1", **AT))
+        service.pass_time(2 * MINUTE_NS)
+        await enter(node, order("a9", price="1.00", quantity="1", **AT))
         first, second, third = [(await reader.hear())["k"] for _ in range(3)]
         assert (first["x"], first["n"], first["t"]) == (True, 2, start)
         assert (second["x"], second["n"], second["t"], second["o"]) == (True, 0, start + MINUTE_MS, "11.00")
         assert (third["x"], third["f"], third["L"]) == (False, -1, -1)
 
 
-async def test_tickers_come_each_second(direct, url):
-    await trade(direct, 1, "8.00")
-    await trade(direct, 2, "9.00", "2")
-    expected = await get(direct, "ticker/24hr", **AT)
+async def test_tickers_come_each_second(node, url):
+    await trade(node, 1, "8.00")
+    await trade(node, 2, "9.00", "2")
+    expected = await get(node, "ticker/24hr", **AT)
     async with read(url, "/ws/spot@ticker") as full, read(url, "/ws/spot@miniTicker") as mini:
         for _ in range(2):
             told = await full.hear()
@@ -282,7 +278,7 @@ async def test_tickers_come_each_second(direct, url):
     async with read(url, f"/ws/{arr}") as everything, read(url, f"/stream?streams={arr}@1000ms") as other:
         assert await everything.hear() == [mini_event]
         assert await other.hear() == {"stream": f"{arr}@1000ms", "data": [mini_event]}
-        await trade(direct, 3, "10.00")
+        await trade(node, 3, "10.00")
         (changed,) = await everything.hear()
         assert changed["c"] == "10.00"
 
@@ -315,7 +311,7 @@ async def test_the_last_event_before_a_node_leaves_says_so():
     config = make_config()
     config = type(config)(cluster=config.cluster, nodes=config.nodes, binance=BinanceConfig(enabled=True))
     listener = free_listener()
-    server = server_of(DirectService(config))
+    server = server_of(MemoryNode(config))
     server.start([listener])
     url = url_of(listener).replace("http", "ws")
     async with read(url, "/ws") as bare, read(url, "/stream") as combined:
@@ -330,7 +326,7 @@ async def test_the_last_event_before_a_node_leaves_says_so():
 
 
 async def test_a_client_that_reads_too_slowly_is_disconnected():
-    service = DirectService(make_config(subscriber_backlog_bytes=4096))
+    service = MemoryNode(make_config(subscriber_backlog_bytes=4096))
     gateway = with_binance(service)
     listener = free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
@@ -349,12 +345,12 @@ async def test_a_client_that_reads_too_slowly_is_disconnected():
         assert (code, "subscriber_backlog_bytes" in reason) == (4008, True)
 
 
-async def test_a_node_that_is_cut_off_from_the_majority_sends_its_readers_away(direct_service, url, monkeypatch):
+async def test_a_node_that_is_cut_off_from_the_majority_sends_its_readers_away(service, url, monkeypatch):
     for name in ("REVIEW_S", "SPREAD_S"):
         monkeypatch.setattr(staleness, name, 0.01)
     async with read(url, "/ws/spot@bookTicker") as reader:
         await reader.hear()
-        direct_service.stale_since = 1
+        service.stale_since = 1
         with pytest.raises(ConnectionClosed) as closed:
             await reader.hear()
         assert closed.value.rcvd.code == 4009

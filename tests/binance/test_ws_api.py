@@ -14,14 +14,14 @@ from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import RevokeKey
 from tests.binance.test_market import get
 from tests.binance.ws_client import open_ws
-from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import serve, with_binance
 
 
 @pytest.fixture
-async def url(direct, direct_service):
-    async with serve(with_binance(direct_service)) as url:
+async def url(node, service):
+    async with serve(with_binance(service)) as url:
         yield url.replace("http", "ws")
 
 
@@ -30,13 +30,13 @@ async def ask(connection, message):
     return json.loads(await connection.recv())
 
 
-async def test_public_requests_are_answered_as_over_http(direct, url):
+async def test_public_requests_are_answered_as_over_http(node, url):
     async with connect(f"{url}/ws-api/v3") as connection:
         pong = await ask(connection, {"id": "a-1", "method": "ping"})
         assert pong == {"id": "a-1", "status": 200, "result": {}, "rateLimits": []}
         request = {"id": 7, "method": "depth", "params": {"symbol": "SPOT", "limit": 5, "apiKey": "of no use here"}}
         book = await ask(connection, request)
-        assert (book["id"], book["result"]) == (7, await get(direct, "depth", symbol="SPOT"))
+        assert (book["id"], book["result"]) == (7, await get(node, "depth", symbol="SPOT"))
         chosen = await ask(connection, {"method": "ticker.price", "params": {"symbols": ["SPOT"], "symbol": None}})
         assert (chosen["id"], chosen["result"]) == (None, [{"symbol": "SPOT", "price": "0.00"}])
 
@@ -59,31 +59,31 @@ async def test_what_is_wrong_is_said_and_the_connection_stays_open(url):
         assert connection.close_code == 1008
 
 
-async def test_requests_have_their_own_names_here(direct, direct_service, url):
+async def test_requests_have_their_own_names_here(node, service, url):
     """Their answers are those of HTTP, which the other tests are about."""
     names = "time exchangeInfo trades.recent trades.historical trades.aggregate klines uiKlines avgPrice ticker.24hr"
     names += " ticker.book order.place order.test order.status order.cancel order.cancelReplace openOrders.status"
     names += " order.amend.keepPriority openOrders.cancelAll allOrders myTrades account.status account.commission"
     names += " account.rateLimits.orders openOrderLists.status allOrderLists"
-    async with open_ws(url, direct_service, "alice") as client:
+    async with open_ws(url, service, "alice") as client:
         for name in names.split():
             answer = await client.ask(name)
             assert answer["status"] == 200 or answer["error"]["code"] in (-1102, -2014), (name, answer)
 
 
-async def test_rate_limits_can_be_left_out(direct, direct_service, url):
-    async with open_ws(url, direct_service, "alice") as client:
+async def test_rate_limits_can_be_left_out(node, service, url):
+    async with open_ws(url, service, "alice") as client:
         assert "rateLimits" in await client.ask("ping")
         assert "rateLimits" not in await client.ask("v3/ping", returnRateLimits=False)
         assert "rateLimits" not in await client.ask("nothing", returnRateLimits=False)
         assert (await client.ask("ping", returnRateLimits="no"))["error"]["code"] == -1102
-    async with open_ws(url, direct_service, "alice", "?returnRateLimits=false") as client:
+    async with open_ws(url, service, "alice", "?returnRateLimits=false") as client:
         assert "rateLimits" not in await client.ask("ping")
         assert "rateLimits" in await client.ask("ping", returnRateLimits=True)
 
 
 async def test_messages_count_as_requests():
-    service = DirectService(make_config(address_requests_per_s=3))
+    service = MemoryNode(make_config(address_requests_per_s=3))
     async with serve(with_binance(service)) as url:
         async with connect(f"{url.replace('http', 'ws')}/ws-api/v3") as connection:
             answers = [await ask(connection, {"id": number, "method": "ping"}) for number in range(3)]
@@ -92,21 +92,21 @@ async def test_messages_count_as_requests():
         assert answers[0]["rateLimits"][0]["limit"] == 180
 
 
-async def test_an_order_that_waits_does_not_keep_its_message(direct, direct_service, url):
+async def test_an_order_that_waits_does_not_keep_its_message(node, service, url):
     count, padding = 50, " " * 60_000
-    async with open_ws(url, direct_service, "alice") as client:
+    async with open_ws(url, service, "alice") as client:
         request = {"method": "order.place", "params": client.signed(**ORDER, quantity="1")}
-        direct_service.stall()
-        before = direct_service.taken
+        service.stall()
+        before = service.taken
         tracemalloc.start()
         try:
             for number in range(count):
                 await client.connection.send(json.dumps({"id": number, **request}) + padding)
-            await direct_service.has_taken(before + count)
+            await service.has_taken(before + count)
             assert tracemalloc.get_traced_memory()[0] < count * len(padding) / 4
         finally:
             tracemalloc.stop()
-        direct_service.resume()
+        service.resume()
 
 
 async def test_a_handshake_for_another_path_is_refused(url):

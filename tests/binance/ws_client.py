@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from websockets.asyncio.client import ClientConnection
 
     from raftbook.security.signing import ApiKey
-    from tests.support.direct_service import DirectService
+    from tests.support.memory_node import MemoryNode
 
 PATIENCE_S = 10.0
 
@@ -25,7 +25,7 @@ PATIENCE_S = 10.0
 class WsClient:
     """With a key, or with the name of an account where no keys are required."""
 
-    def __init__(self, connection: ClientConnection, service: DirectService, key: ApiKey | str) -> None:
+    def __init__(self, connection: ClientConnection, service: MemoryNode, key: ApiKey | str) -> None:
         self.connection = connection
         self.service = service
         self.key = key
@@ -81,6 +81,6 @@ class WsClient:
 
 
 @asynccontextmanager
-async def open_ws(url: str, service: DirectService, key: ApiKey | str, query: str = "") -> AsyncIterator[WsClient]:
+async def open_ws(url: str, service: MemoryNode, key: ApiKey | str, query: str = "") -> AsyncIterator[WsClient]:
     async with connect(f"{url.replace('http', 'ws', 1)}/ws-api/v3{query}") as connection:
         yield WsClient(connection, service, key)

@@ -1,4 +1,4 @@
-"""A node's gateway over real matching, in a thread of its own, so that commands may run beside it in this process."""
+"""A node in memory behind its server, in a thread of its own, so that commands may run beside it in this process."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of
 
 
 @contextmanager
-def served_node(*commands, entry_takes_s=0):
+def served_node(*commands, entry_takes_s=0, is_upgraded=True):
     """Yields the URL of a node that has ACME, and has executed `commands`.
 
     Later commands are executed `entry_takes_s` of log time after they came in.
@@ -26,7 +26,7 @@ def served_node(*commands, entry_takes_s=0):
 
     async def run():
         listener = free_listener()
-        service = DirectService(make_config(url_of(listener).removeprefix("http://")))
+        service = MemoryNode(make_config(url_of(listener).removeprefix("http://")), is_upgraded=is_upgraded)
         async with serve(NodeApp(service), listener) as url:
             async with RaftbookClient(url) as client:
                 await client.add_instrument(ACME)

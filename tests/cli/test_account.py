@@ -22,18 +22,21 @@ from raftbook.security.hmac_secrets import secret_of
 from raftbook.security.signing import derive_public_key, format_key, parse_key
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 
 OPERATOR = key_of(Role.ADMIN, "operator1")
 
 
 @contextmanager
-def served(service: DirectService, listener):
+def served(config, listener):
     """The node in a loop and thread of its own, since the command has one too."""
     started, ended = threading.Event(), threading.Event()
+    services = []
 
     async def run():
+        services.append(service := MemoryNode(config))
+        service.execute(creation_of(OPERATOR, "*"))
         async with serve(NodeApp(service), listener):
             started.set()
             await asyncio.to_thread(ended.wait)
@@ -42,7 +45,7 @@ def served(service: DirectService, listener):
     thread.start()
     assert started.wait(10)
     try:
-        yield
+        yield services[0]
     finally:
         ended.set()
         thread.join()
@@ -57,9 +60,7 @@ def node(tmp_path):
     master_file.chmod(0o600)
     security = SecurityConfig(require_keys=True, hmac_master_file=str(master_file))
     config = msgspec.structs.replace(make_config(address), security=security)
-    service = DirectService(config)
-    asyncio.run(service.submit([creation_of(OPERATOR, "*")], wait_s=1))
-    with served(service, listener):
+    with served(config, listener) as service:
         service.url = url_of(listener)
         yield service
 

@@ -12,7 +12,7 @@ from cli.files.dry_run import DryRun, in_words, view_for
 from raftbook.client import RaftbookClient
 from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import START_TIME, DirectService
+from tests.support.memory_node import START_TIME, MemoryNode
 from tests.support.money import MONEY
 from tests.tiers import seeds
 
@@ -21,8 +21,8 @@ NOW = START_TIME + 10**12
 
 
 @pytest.fixture
-async def client():
-    transport = httpx.ASGITransport(NodeApp(DirectService()))
+async def client(request):
+    transport = httpx.ASGITransport(NodeApp(MemoryNode(is_upgraded=getattr(request, "param", True))))
     async with RaftbookClient("http://localhost", transport=transport) as client:
         yield client
 
@@ -198,6 +198,7 @@ def kinds(told):
     return [(event["event"], event.get("quantity"), event.get("price")) for event in told["events"]]
 
 
+@pytest.mark.parametrize("client", [False], ids=["not upgraded"], indirect=True)
 async def test_the_rules_are_those_of_the_clusters_feature_level(book):
     order = new("alice", "desk/1", "buy", "1", "100.20")
     (outcome,) = await try_out(book, order)

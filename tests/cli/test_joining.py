@@ -23,10 +23,10 @@ from raftbook.process.node_app import NodeApp
 from raftbook.security.join_tokens import create_token
 from raftbook.security.signing import ApiKey
 from raftbook.security.tls import check_node_files
-from raftbook.vocabulary.commands import AddNode, RaiseLevel, Tick
+from raftbook.vocabulary.commands import AddNode, Tick
 from raftbook.vocabulary.types import Role
 from tests.support.certificates import make_certificates
-from tests.support.direct_service import START_TIME, DirectService, make_config
+from tests.support.memory_node import START_TIME, MemoryNode, make_config
 from tests.support.small_file_system import fill, small_file_system
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 URLS = ("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103")
 
 
-def make_service(certificates: Path | None = None) -> DirectService:
+def make_service(certificates: Path | None = None) -> MemoryNode:
     """A cluster of three whose clock is right."""
     config = make_config(*URLS)
     if certificates is not None:
@@ -48,12 +48,9 @@ def make_service(certificates: Path | None = None) -> DirectService:
             ca_key_file=str(folder.key_file("ca")),
         )
         config = msgspec.structs.replace(config, security=security)
-    service = DirectService(config)
+    service = MemoryNode(config)
     service.pass_time(time.time_ns() - START_TIME)
     service.execute(Tick())
-    service.execute(RaiseLevel(2))
-    for node in config.founders:
-        service.execute(node.to_command())
     return service
 
 
@@ -68,11 +65,11 @@ def address_of(port: socket.socket) -> str:
     return f"127.0.0.1:{port.getsockname()[1]}"
 
 
-def client_of(service: DirectService) -> RaftbookClient:
+def client_of(service: MemoryNode) -> RaftbookClient:
     return RaftbookClient("http://127.0.0.1:8101", transport=httpx.ASGITransport(NodeApp(service)))
 
 
-async def refusal(service: DirectService, wish: Wish) -> str:
+async def refusal(service: MemoryNode, wish: Wish) -> str:
     """The sentence that says why. Afterwards the cluster has the same nodes, and the folder the same files."""
     nodes = service.state.exchange.nodes
     files = sorted(wish.folder.rglob("*"))
@@ -135,7 +132,7 @@ async def test_it_makes_its_own_key_and_gets_a_certificate(tmp_path):
 
 async def test_a_node_that_is_gone_comes_back_under_its_id_and_addresses(tmp_path):
     service = make_service()
-    service.unreachable_nodes.add("n2")
+    service.disconnect("n2")
     async with client_of(service) as client:
         node = await join_cluster(client, Wish(tmp_path, "n2"))
     own = load_config(node.config_file, {}).node("n2")
@@ -161,7 +158,7 @@ async def test_it_says_what_is_in_the_way_and_changes_nothing(tmp_path):
 
 async def test_addresses_of_other_nodes_are_refused(tmp_path):
     service = make_service()
-    service.unreachable_nodes.add("n2")
+    service.disconnect("n2")
     tmp_path.joinpath("new").mkdir()
     message = await refusal(service, Wish(tmp_path / "new", api_address="127.0.0.1:8102"))
     assert message == "127.0.0.1:8102 is an address of another node; give another --api-address"
@@ -170,9 +167,10 @@ async def test_addresses_of_other_nodes_are_refused(tmp_path):
 async def test_who_repeats_it_after_a_restart_is_told_how_to_start_the_node(tmp_path):
     service = make_service()
     async with client_of(service) as client:
-        assert (await join_cluster(client, Wish(tmp_path))).node_id == "n4"
+        node = await join_cluster(client, Wish(tmp_path))
+        service.start_other(load_config(node.config_file, {}), "n4")
         assert (await join_cluster(client, Wish(tmp_path))).node_id == "n5", "n4 is running"
-    service.unreachable_nodes.add("n4")
+    service.disconnect("n4")
     message = await refusal(service, Wish(tmp_path))
     assert f"start its node with `raftbook node start --config {tmp_path / 'n4.toml'} --id n4`" in message
 
@@ -183,7 +181,7 @@ async def test_a_change_without_a_majority_names_the_missing(monkeypatch):
     with silent_port() as second, silent_port() as third:  # The command looks what happens at the nodes' addresses.
         for node_id, port, api_address in zip(("n2", "n3"), (second, third), URLS[1:], strict=True):
             service.execute(AddNode(node_id, address_of(port), api_address))
-        service.stall()
+        service.disconnect("n2", "n3")
         async with client_of(service) as client:
             with pytest.raises(OutcomeUnknownError, match=r"no quorum: 1 of 3 nodes .* It may still happen") as caught:
                 await cluster._submit(client, {"op": "promote_node", "node_id": "n2"})
@@ -285,7 +283,6 @@ async def test_when_the_disk_has_filled_up_meanwhile_the_command_can_be_repeated
             with pytest.raises(RaftbookError, match="No space left on device; run the command again with --id n4"):
                 await join_cluster(client, Wish(tmp_path / "disk"))
             (tmp_path / "disk" / "ballast").unlink()
-            service.unreachable_nodes.add("n4")
             node = await join_cluster(client, Wish(tmp_path / "disk", "n4"))
             assert load_config(node.config_file, {}).node("n4").joins
 

@@ -17,7 +17,6 @@ from tests.cli.served_node import served_node
 from tests.cli.test_match import match
 
 MARKET = (
-    {"op": "raise_level", "level": 4},
     *({"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("BTC", "USDT", "ETH")),
     *(
         {"op": "add_instrument", "symbol": f"ETH-{quote}", "price_decimals": 2, "quantity_decimals": 0}

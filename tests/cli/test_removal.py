@@ -8,25 +8,22 @@ import pytest
 
 from cli.display.errors import ExitCode
 from raftbook.process.node_app import NodeApp
-from raftbook.vocabulary.commands import RaiseLevel
-from raftbook.vocabulary.types import NEWEST_LEVEL
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 
 
-class Service(DirectService):
+class Service(MemoryNode):
+    """The test decides when n2 has lost its vote."""
+
     voters = ("n1", "n2")
     next_vote = "n2 loses its vote when more of the voters answer"
 
 
 @pytest.fixture
 async def node(raftbook):
-    """n1 of two nodes. n2 is down."""
+    """n1 of two nodes. The API of n2 does not answer."""
     listener = free_listener()
     service = Service(make_config(url_of(listener).removeprefix("http://"), "127.0.0.1:9"))
-    service.unreachable_nodes.add("n2")
-    for command in (RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in service.config.nodes)):
-        service.execute(command)
     async with serve(NodeApp(service), listener) as url:
 
         async def remove(*options):

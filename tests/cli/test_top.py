@@ -18,9 +18,9 @@ from raftbook.process.node_app import NodeApp
 from tests.cli.served_node import served_node
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, sell
 from tests.support.server import serve
-from tests.support.single_node import single_node
 
 OMEGA = {"symbol": "OMEGA", "price_decimals": 0, "quantity_decimals": 0}
 
@@ -108,8 +108,8 @@ def text(app, widget):
 
 
 @pytest.mark.parametrize("size", [(80, 24), (150, 50)], ids=["small", "large"])
-async def test_the_screen_of_a_whole_node(tmp_path, size):
-    async with single_node(tmp_path) as service, serve(NodeApp(service)) as url, RaftbookClient(url) as client:
+async def test_the_screen_of_a_whole_node(size):
+    async with serve(NodeApp(MemoryNode())) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
         await client.add_instrument(OMEGA)
         await client.submit_many([*numbered(3), {"op": "new", **sell("b1", quantity="2")}])
@@ -214,7 +214,7 @@ class TestTheCommand:
         assert result.exit_code == 0, result.stderr
         snapshot = json.loads(result.stdout)
         assert (snapshot["markets"][0]["symbol"], snapshot["markets"][0]["best_bid"]) == ("ACME", ["100.25", "5"])
-        assert snapshot["totals"] == {"orders": 1, "trades": 0, "submissions": 2}
+        assert snapshot["totals"] == {"orders": 1, "trades": 0, "submissions": 4}
         assert set(snapshot["per_s"]) == {"orders", "trades", "submissions"}
 
     def test_without_a_node_it_ends_as_any_other_command_does(self):

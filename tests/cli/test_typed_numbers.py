@@ -111,7 +111,7 @@ def test_match_asks_its_own_instruments():
 @pytest.fixture(scope="module")
 def url():
     assets = [{"op": "add_asset", "asset": asset, "decimals": decimals} for asset, decimals in (("BTC", 8), ("EUR", 2))]
-    with served_node({"op": "raise_level", "level": 3}, {"op": "add_instrument", **ETH}, *assets) as served:
+    with served_node({"op": "add_instrument", **ETH}, *assets) as served:
         yield served
 
 

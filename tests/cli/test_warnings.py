@@ -15,7 +15,7 @@ from tests.support.sample_orders import sell
 
 @pytest.fixture
 def run():
-    with served_node({"op": "raise_level", "level": 4}, {"op": "new", **sell()}) as url:
+    with served_node({"op": "new", **sell()}) as url:
 
         def run(line):
             result = CliRunner().invoke(app, [*line.split(), "--url", url, "-o", "table"])
@@ -44,7 +44,8 @@ def test_an_asset_with_too_many_decimals_can_be_corrected(run):
 
 @pytest.mark.parametrize(("decimals", "needs_upgrade"), [("8", True), ("18", False)])
 def test_a_correction_at_an_older_level_names_the_upgrade(decimals, needs_upgrade):
-    with served_node({"op": "raise_level", "level": 3}, {"op": "add_asset", "asset": "ETH", "decimals": 18}) as url:
+    commands = {"op": "raise_level", "level": 3}, {"op": "add_asset", "asset": "ETH", "decimals": 18}
+    with served_node(*commands, is_upgraded=False) as url:
         result = CliRunner().invoke(app, ["asset", "add", "ETH", "--decimals", decimals, "--url", url])
     assert (result.exit_code, "raftbook cluster upgrade" in result.stderr) == (1, needs_upgrade)
 

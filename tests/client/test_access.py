@@ -21,7 +21,7 @@ from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S
 from tests.support.api_keys import creation_of, key_of
 from tests.support.certificates import files_of, make_certificates
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener
 
@@ -36,7 +36,7 @@ async def locked_node(*, tls=None, require_client_certificates=False):
     listener = free_listener()
     host, port = listener.getsockname()
     config = msgspec.structs.replace(make_config(f"{host}:{port}"), security=SecurityConfig(require_keys=True))
-    service = DirectService(config)
+    service = MemoryNode(config)
     keys = [creation_of(READER, "*"), creation_of(ALICE, "alice")]
     await service.submit([command_from_fields("add_instrument", ACME), *keys], wait_s=1)
     server = server_of(service, tls=tls)

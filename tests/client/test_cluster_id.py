@@ -14,7 +14,8 @@ OLD_ID, NEW_ID = "0" * 32, "1" * 32
 
 @pytest.fixture(autouse=True)
 def _with_id(nodes):
-    nodes.service.cluster_id = OLD_ID
+    for view in nodes.views:
+        view.cluster_id = OLD_ID
 
 
 def recover(view):
@@ -37,7 +38,8 @@ async def test_it_goes_on_with_the_nodes_of_its_own_cluster(client, nodes, other
 @pytest.mark.parametrize(("earlier_ids", "words"), [((OLD_ID,), "and was recovered"), ((), "check the address")])
 async def test_without_such_a_node_it_says_which_ids_differ(client, nodes, earlier_ids, words):
     await client.book("ACME")
-    nodes.service.cluster_id, nodes.service.earlier_cluster_ids = NEW_ID, earlier_ids
+    for view in nodes.views:
+        view.cluster_id, view.earlier_cluster_ids = NEW_ID, earlier_ids
     with pytest.raises(ProblemError, match=f"{NEW_ID}.*{OLD_ID}") as caught:
         await client.book("ACME")
     assert (caught.value.status, words in caught.value.detail) == (421, True)
@@ -68,7 +70,7 @@ async def test_a_local_book_does_not_continue_in_another_cluster(client, nodes):
 
 
 async def test_a_feed_that_began_without_an_id_takes_a_snapshot_where_there_is_one(client, nodes):
-    nodes.service.cluster_id = None
+    nodes.views[0].cluster_id = None
     async with client.feed("book", "ACME") as feed:
         await anext(feed)
         recover(nodes.views[1])

@@ -142,9 +142,9 @@ def book_feed(*openings, patience_s=1.0):
     return Feed(ScriptedStreams(*openings), {"channel": "book", "symbol": "A"}, reconnect_timeout_s=patience_s)
 
 
-async def test_a_quiet_market_s_feed_survives_a_second_loss_long_after_the_first(monkeypatch):
-    monkeypatch.setattr(feed_module, "STEADY_S", 0.1)
-    feed = book_feed(Connection(SNAPSHOT, 0.0), Connection(0.4), Connection(UPDATE), patience_s=0.3)
+async def test_a_quiet_market_s_feed_survives_a_second_loss_long_after_the_first():
+    steady_s = feed_module.STEADY_S
+    feed = book_feed(Connection(SNAPSHOT, 0.0), Connection(steady_s + 5), Connection(UPDATE), patience_s=steady_s + 2)
     assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
 
 

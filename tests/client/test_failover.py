@@ -11,10 +11,10 @@ from raftbook.client import RaftbookClient, submitting
 from raftbook.config.cluster import ClusterConfig
 from raftbook.errors import NoQuorumError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.process.node_app import NodeApp
-from raftbook.vocabulary.commands import AddNode, RaiseLevel
+from raftbook.vocabulary.commands import AddNode
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of
 
@@ -29,14 +29,11 @@ async def test_after_a_failure_it_learns_which_nodes_the_cluster_has_then(nodes)
     async with RaftbookClient(nodes.second) as client:
         await client.book("ACME")
         assert client.urls == nodes.urls[::-1]
-        # The first node is replaced.
-        api_address = nodes.second.removeprefix("http://")
-        for command in (RaiseLevel(2), AddNode("n2", "n2:7101", api_address), AddNode("n3", "n3:7101", "n3:8101")):
-            nodes.service.execute(command)
+        nodes.service.execute(AddNode("n1", "moved:7101", "moved:8101"))
         client._nodes.move_on(nodes.second)
         nodes.kill_first()
         await client.book("ACME")
-        assert client.urls == (nodes.second, "http://n3:8101")
+        assert client.urls == (nodes.second, "http://moved:8101")
 
 
 @pytest.mark.parametrize("form", ["several", "list", "commas"])
@@ -77,7 +74,8 @@ async def lagging_and_ready():
     """Two nodes of one cluster, of which the first is not fit to take orders; (client, first, second)."""
     listeners = [free_listener(), free_listener()]
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
-    first, second = (DirectService(make_config(*addresses), node_id) for node_id in ("n1", "n2"))
+    second = MemoryNode(make_config(*addresses, "127.0.0.1:9"), "n2")
+    first = second.cluster_nodes["n1"]
     async with (
         serve(NodeApp(first), listeners[0]) as url,
         serve(NodeApp(second), listeners[1]) as second_url,
@@ -121,11 +119,9 @@ async def test_where_all_refuse_the_reason_is_told(lagging_and_ready):
 # ---------------------------------------------------------------- answers that are lost
 
 
-async def test_an_order_whose_node_does_not_execute_it_is_executed_once_by_another(lagging_and_ready, monkeypatch):
-    """As if the first were cut off from its peers."""
-    monkeypatch.setattr(submitting, "ATTEMPT_WAIT_S", 0.2)
+async def test_an_order_whose_node_does_not_execute_it_is_executed_once_by_another(lagging_and_ready):
     client, first, second = lagging_and_ready
-    first.stall()
+    first.disconnect("n1")
 
     report = await client.submit(new("a1"), wait_s=10)
 
@@ -211,7 +207,7 @@ async def test_where_nobody_executes_anything_the_outcome_is_unknown_in_time(cli
     assert caught.value.client_order_ids == ("a1",)
 
 
-@pytest.mark.parametrize("refusal_s", [0, 0.6], ids=["the live node is asked last", "the dead node is asked last"])
+@pytest.mark.parametrize("refusal_s", [0, 6], ids=["the live node is asked last", "the dead node is asked last"])
 async def test_while_one_node_answers_the_error_does_not_blame_another_that_is_down(
     client, nodes, monkeypatch, refusal_s
 ):
@@ -224,17 +220,15 @@ async def test_while_one_node_answers_the_error_does_not_blame_another_that_is_d
         return await attempt(self, url, *arguments)
 
     monkeypatch.setattr(submitting.Submitting, "_attempt", slow_the_second_time)
-    monkeypatch.setattr(submitting, "ATTEMPT_WAIT_S", 0.05)
     await client.cluster()
     nodes.service.stall()
     nodes.kill_first()
 
     with pytest.raises(OutcomeUnknownError, match="is there a leader"):
-        await client.submit(new("a1"), wait_s=0.5)
+        await client.submit(new("a1"), wait_s=2.5 * submitting.ATTEMPT_WAIT_S)
 
 
 async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_copy(nodes, client, monkeypatch):
-    monkeypatch.setattr(submitting, "ATTEMPT_WAIT_S", 0.05)
     asked = asyncio.Event()
     submission = nodes.service.submission
 
@@ -276,7 +270,7 @@ async def test_a_node_of_another_cluster_gets_no_orders(client, nodes):
     """Somebody may start another exchange at the address of a node that has failed."""
     await client.submit(new("a1"))
     listener = free_listener()
-    other = DirectService(replace(make_config(), cluster=ClusterConfig(name="a second exchange")))
+    other = MemoryNode(replace(make_config(), cluster=ClusterConfig(name="a second exchange")))
     async with serve(NodeApp(other), listener) as url:
         with pytest.raises(ProblemError, match="belongs to cluster a%20second%20exchange") as caught:
             await client.at(url).submit(new("a2"))

@@ -94,22 +94,20 @@ async def test_a_feed_that_is_read_ends_with_its_client(nodes):
     assert not client._http.streams
 
 
-async def test_a_quiet_market_outlives_one_node_after_the_other(client, nodes, monkeypatch):
+async def test_a_quiet_market_outlives_one_node_after_the_other(client, nodes):
     """What it took to find a node is counted anew each time, also where nothing happened in between."""
-    monkeypatch.setattr(feed_module, "STEADY_S", 0.0)
     feed = client.feed("book", "ACME")
     await taken(feed, 1)
-    following = asyncio.create_task(taken(feed, 1))
+    following = asyncio.ensure_future(anext(feed))
     for _ in range(2):
         connection = feed._connection
-        feed._lost_at -= 2 * feed_module.RECONNECT_TIMEOUT_S  # As long ago as that was the one before.
+        await asyncio.sleep(2 * feed_module.RECONNECT_TIMEOUT_S)
         await connection._websocket.close()
         while feed._connection in (None, connection):
             assert not following.done(), "it gave up"
             await asyncio.sleep(0.01)
     await client.submit(new("a1"))
-    (message,) = await following
-    assert message["type"] == "update"
+    assert (await asyncio.wait_for(following, PATIENCE_S))["type"] == "update"
     await feed.aclose()
 
 

@@ -12,34 +12,19 @@ from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, Unre
 from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.commands import CancelAll
 from tests.client.commands import new, numbered
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, sell
 from tests.support.server import free_listener, serve, url_of
-from tests.support.single_node import single_node
 
 
 @pytest.fixture
-async def service(tmp_path):
-    async with single_node(tmp_path) as service:
-        yield service
+async def service():
+    return MemoryNode()
 
 
 @pytest.fixture
 async def client(service):
     async with RaftbookClient("http://localhost", transport=httpx.ASGITransport(NodeApp(service))) as client:
-        await client.add_instrument(ACME)
-        yield client
-
-
-@pytest.fixture
-async def fragile_service():
-    """A node that can be told to lose its majority, or to be busy."""
-    return DirectService(make_config())
-
-
-@pytest.fixture
-async def fragile_client(fragile_service):
-    async with RaftbookClient("http://localhost", transport=httpx.ASGITransport(NodeApp(fragile_service))) as client:
         await client.add_instrument(ACME)
         yield client
 
@@ -150,16 +135,16 @@ async def test_a_problem_is_raised_with_its_parts(client):
     assert problem.members["near"] == ["ACME"]
 
 
-async def test_a_busy_node_is_asked_again(fragile_client, fragile_service):
-    fragile_service.busy_answers = 3
+async def test_a_busy_node_is_asked_again(client, service):
+    service.busy_answers = 3
 
-    assert (await fragile_client.submit(new("a1")))["status"] == "accepted"
-    assert fragile_service.busy_answers == 0
+    assert (await client.submit(new("a1")))["status"] == "accepted"
+    assert service.busy_answers == 0
 
 
-async def test_a_node_that_stays_busy_is_a_problem(fragile_service):
-    fragile_service.busy_answers = 10**9
-    transport = httpx.ASGITransport(NodeApp(fragile_service))
+async def test_a_node_that_stays_busy_is_a_problem(service):
+    service.busy_answers = 10**9
+    transport = httpx.ASGITransport(NodeApp(service))
 
     async with RaftbookClient("http://localhost", timeout_s=0.05, transport=transport) as client:
         with pytest.raises(ProblemError) as caught:
@@ -168,14 +153,14 @@ async def test_a_node_that_stays_busy_is_a_problem(fragile_service):
     assert caught.value.code == "busy"
 
 
-async def test_what_is_sent_once_and_not_executed_is_pending(fragile_client, fragile_service):
-    fragile_service.stall()
+async def test_what_is_sent_once_and_not_executed_is_pending(client, service):
+    service.stall()
 
-    (report,) = await fragile_client.submit_once([new("a1")], wait_s=0.01)
+    (report,) = await client.submit_once([new("a1")], wait_s=0.01)
 
     assert report["status"] == "pending"
-    fragile_service.resume()
-    (settled,) = await fragile_client.collect(report["origin"], report["origin_sequence"], 1, wait_s=5)
+    service.resume()
+    (settled,) = await client.collect(report["origin"], report["origin_sequence"], 1, wait_s=5)
     assert settled["status"] == "accepted"
 
 
@@ -216,23 +201,23 @@ async def test_no_input_is_no_report(client):
     assert await collected(client, []) == []
 
 
-async def test_a_pipeline_waits_while_the_node_is_busy(fragile_client, fragile_service):
-    fragile_service.busy_answers = 4
+async def test_a_pipeline_waits_while_the_node_is_busy(client, service):
+    service.busy_answers = 4
 
-    answers = await collected(fragile_client, numbered(30), window=20, batch=5)
+    answers = await collected(client, numbered(30), window=20, batch=5)
 
     assert [report["order"]["order_id"] for _, report in answers] == list(range(1, 31))
 
 
-async def test_never_more_than_the_window_is_under_way(fragile_client, fragile_service):
-    fragile_service.stall()
-    consuming = asyncio.create_task(collected(fragile_client, numbered(100), window=40, batch=10))
-    await fragile_service.has_taken(41)  # The instrument, and forty.
+async def test_never_more_than_the_window_is_under_way(client, service):
+    service.stall()
+    consuming = asyncio.create_task(collected(client, numbered(100), window=40, batch=10))
+    await service.has_taken(41)  # The instrument, and forty.
     for _ in range(200):
         await asyncio.sleep(0)
-    assert fragile_service.taken == 41
+    assert service.taken == 41
 
-    fragile_service.resume()
+    service.resume()
 
     assert len(await consuming) == 100
 
@@ -278,11 +263,11 @@ async def test_a_pipeline_left_early_leaves_nothing_running(client):
     assert len(asyncio.all_tasks()) == before
 
 
-async def test_a_cluster_that_executes_nothing_ends_in_outcome_unknown(fragile_client, fragile_service):
-    fragile_service.stall()
+async def test_a_cluster_that_executes_nothing_ends_in_outcome_unknown(client, service):
+    service.stall()
 
     with pytest.raises(OutcomeUnknownError, match="is there a leader") as caught:
-        await collected(fragile_client, numbered(20), window=10, batch=5, stall_timeout_s=0.05)
+        await collected(client, numbered(20), window=10, batch=5, stall_timeout_s=0.05)
 
     assert caught.value.positions == tuple(range(10))
     assert caught.value.client_order_ids == tuple(f"a{number}" for number in range(10))

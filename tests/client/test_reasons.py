@@ -9,6 +9,7 @@ import httpx
 import pytest
 
 from raftbook.client.transport.reasons import reason_of
+from tests.support.server import free_listener
 
 
 async def reason_at(url, **options):
@@ -39,12 +40,13 @@ async def speak_plainly(writer):
     writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
 
 
+@pytest.mark.real_loop
 async def test_nobody_listens():
     assert await reason_at("http://127.0.0.1:1") == "refused"
 
 
 async def test_nobody_answers():
-    with socket.create_server(("127.0.0.1", 0)) as silent:
+    with free_listener() as silent:
         assert await reason_at(f"http://127.0.0.1:{silent.getsockname()[1]}") == "no answer in time"
 
 

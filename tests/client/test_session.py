@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from raftbook.client import RaftbookClient, session
+from raftbook.client import RaftbookClient
 from raftbook.errors import BusyError, InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
@@ -89,8 +89,7 @@ async def test_what_must_not_run_twice_is_in_doubt_and_the_rest_is_not(client, n
     assert nodes.service.taken == 5
 
 
-async def test_a_node_that_executes_nothing_is_left_for_another(client, nodes, monkeypatch):
-    monkeypatch.setattr(session, "ATTEMPT_WAIT_S", 0.1)
+async def test_a_node_that_executes_nothing_is_left_for_another(client, nodes):
     await client.book("ACME")
     async with client.session() as entry:
         nodes.service.stall()

@@ -7,7 +7,6 @@ import asyncio
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client import feed as feed_module
 from raftbook.client.transport import http
 from raftbook.desk.feeds import staleness
 from tests.client.commands import new
@@ -67,8 +66,7 @@ async def test_where_every_node_is_cut_off_the_last_book_stays_and_says_so(clien
     assert book.url == nodes.second
 
 
-async def test_a_book_that_no_node_feeds_is_stale_after_a_while(client, nodes, book, monkeypatch):
-    monkeypatch.setattr(feed_module, "CONNECTION_PATIENCE_S", 0.1)
+async def test_a_book_that_no_node_feeds_is_stale_after_a_while(client, nodes, book):
     only = client.at(nodes.first)
     async with only.local_book("ACME") as alone:
         assert alone.stale_since is None

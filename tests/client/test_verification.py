@@ -18,7 +18,7 @@ from raftbook.history.store import decompress
 from raftbook.process.node_app import NodeApp
 from tests.client.commands import new, numbered
 from tests.support.direct_history import DirectHistory, answered
-from tests.support.direct_service import START_TIME, STEP, DirectService, make_config
+from tests.support.memory_node import FOUNDED_AT, START_TIME, STEP, MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of
 
@@ -28,7 +28,8 @@ async def three_nodes():
     """Three servers of one cluster; (clients' URL, services)."""
     listeners = [free_listener() for _ in range(3)]
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
-    services = [DirectService(make_config(*addresses), node_id) for node_id in ("n1", "n2", "n3")]
+    # Each is in a cluster of its own with the same beginning, since nodes of one cluster would notice a difference.
+    services = [MemoryNode(make_config(*addresses)).cluster_nodes[node_id] for node_id in ("n1", "n2", "n3")]
     async with (
         serve(NodeApp(services[0]), listeners[0]) as url,
         serve(NodeApp(services[1]), listeners[1]),
@@ -40,7 +41,7 @@ async def three_nodes():
 
 
 async def _apply(service, instrument, *commands):
-    transport = httpx.ASGITransport(NodeApp(service))
+    transport = httpx.ASGITransport(NodeApp(service.cluster_nodes["n1"]))
     async with RaftbookClient("http://localhost", transport=transport) as client:
         if instrument:
             await client.add_instrument(instrument)
@@ -56,7 +57,7 @@ async def test_nodes_that_agree_are_found_to_agree(three_nodes):
         result = await client.verify()
 
     assert result.agree
-    assert result.compared_index == 6
+    assert result.compared_index == FOUNDED_AT + 6
     assert [node.node_id for node in result.nodes] == ["n1", "n2", "n3"]
     assert (result.odd, result.missing) == ((), ())
     assert result.nodes[0].state_digest == result.nodes[2].state_digest != result.nodes[1].state_digest
@@ -79,7 +80,7 @@ async def test_a_node_that_does_not_answer_is_missing_and_not_odd():
     listeners = [free_listener() for _ in range(2)]
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
     listeners[1].close()
-    service = DirectService(make_config(*addresses))
+    service = MemoryNode(make_config(*addresses))
     async with serve(NodeApp(service), listeners[0]) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
         result = await client.verify()
@@ -94,9 +95,9 @@ async def test_a_node_of_another_cluster_is_to_be_found_elsewhere():
     """Somebody may start another exchange at the address of a node that has failed."""
     listeners = [free_listener() for _ in range(2)]
     config = make_config(*(url_of(listener).removeprefix("http://") for listener in listeners))
-    other = DirectService(replace(config, cluster=ClusterConfig(name="another")), "n2")
+    other = MemoryNode(replace(config, cluster=ClusterConfig(name="another")), "n2")
     async with (
-        serve(NodeApp(DirectService(config)), listeners[0]) as url,
+        serve(NodeApp(MemoryNode(config)), listeners[0]) as url,
         serve(NodeApp(other), listeners[1]),
         RaftbookClient(url) as client,
     ):
@@ -138,23 +139,21 @@ async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, check
     assert advice_after(result)[0].startswith("the history of n3 differs")
 
 
-async def test_a_gap_fails_only_where_another_node_has_none(three_nodes, monkeypatch):
-    monkeypatch.setattr("raftbook.client.verification.HISTORY_WAIT_S", 0.0)
+async def test_a_gap_fails_only_where_another_node_has_none(three_nodes):
     url, services = three_nodes
-    rewrite(services[1], after=3)
+    rewrite(services[1], after=FOUNDED_AT + 3)
     result = await verified(url)
     assert (result.agree, result.odd_histories, result.unfinished_histories) == (False, (), ("n2",))
-    assert [history.complete_from for history in result.histories] == [0, 4, 0]
-    rewrite(services[0], after=3)
-    rewrite(services[2], after=3)
+    assert [history.complete_from for history in result.histories] == [0, FOUNDED_AT + 4, 0]
+    rewrite(services[0], after=FOUNDED_AT + 3)
+    rewrite(services[2], after=FOUNDED_AT + 3)
     assert (await verified(url)).agree
 
 
-async def test_a_history_that_is_catching_up_fails(three_nodes, monkeypatch):
+async def test_a_history_that_is_catching_up_fails(three_nodes):
     async def catching_up(*_, **__):
         raise NotReadyError("it is still catching up")
 
-    monkeypatch.setattr("raftbook.client.verification.HISTORY_WAIT_S", 0.0)
     url, services = three_nodes
     services[1].history.ask = catching_up
     result = await verified(url)
@@ -167,12 +166,12 @@ async def test_a_limit_that_removes_the_beginning_meanwhile_is_no_difference(thr
 
     async def ask_and_remove(question, kind, *, timeout_s):
         found = await ask(question, kind, timeout_s=timeout_s)
-        history.store.remove_before(START_TIME + 4 * STEP)
+        history.store.remove_before(START_TIME + (FOUNDED_AT + 4) * STEP)
         return found
 
     monkeypatch.setattr(history, "ask", ask_and_remove)
     assert (await verified(url)).agree
-    assert [one.kept_from for one in (await verified(url)).histories] == [0, 4, 0]
+    assert [one.kept_from for one in (await verified(url)).histories] == [0, FOUNDED_AT + 4, 0]
 
 
 def test_each_part_is_compared_among_the_nodes_that_have_it():

@@ -5,13 +5,14 @@ Both lead to the same state, as two nodes of a cluster do that have applied the 
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 from tests.support.tcp_proxy import TcpProxy
+from tests.support.virtual_loop import Listener, virtual_loop
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -23,7 +24,7 @@ PATIENCE_S = 20.0
 class NodeView:
     """The service as one of the nodes that stand for it; with `stale_since` this one is cut off from the others."""
 
-    def __init__(self, service: DirectService) -> None:
+    def __init__(self, service: MemoryNode) -> None:
         self._service = service
         self.stale_since: int | None = None
 
@@ -34,10 +35,10 @@ class NodeView:
 class TwoNodes(NamedTuple):
     """`service` is behind both; `link` leads to the first: `link.cut(refuse=True)` is its death."""
 
-    service: DirectService
+    service: MemoryNode
     first: str
     second: str
-    link: TcpProxy
+    link: Listener | TcpProxy
     views: tuple[NodeView, NodeView]
 
     @property
@@ -51,9 +52,10 @@ class TwoNodes(NamedTuple):
 @asynccontextmanager
 async def two_nodes(**limits: int) -> AsyncIterator[TwoNodes]:
     listeners = free_listener(), free_listener()
-    with TcpProxy(0, listeners[0].getsockname()[1]) as link:
-        first, second = f"http://127.0.0.1:{link.listen_port}", url_of(listeners[1])
-        service = DirectService(make_config(first.removeprefix("http://"), second.removeprefix("http://"), **limits))
+    port = listeners[0].getsockname()[1]
+    with nullcontext(listeners[0]) if virtual_loop() else TcpProxy(0, port) as link:
+        first, second = f"http://127.0.0.1:{port if virtual_loop() else link.listen_port}", url_of(listeners[1])
+        service = MemoryNode(make_config(first.removeprefix("http://"), second.removeprefix("http://"), **limits))
         views = NodeView(service), NodeView(service)
         async with serve(NodeApp(views[0]), listeners[0]), serve(NodeApp(views[1]), listeners[1]):
             yield TwoNodes(service, first, second, link, views)

@@ -12,6 +12,7 @@ from raftbook.desk.order_search import LIVE, Conditions, find_orders
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import OrderStatus, Side
+from tests.tiers import seeds
 
 ACCOUNTS = ("alice", "bob", "carol")
 
@@ -45,7 +46,7 @@ def _small_slices(monkeypatch):
     monkeypatch.setattr(order_search, "CLOSED_COST", 1)
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5, quick=2))
 async def test_the_orders_found_are_those_of_the_state_at_the_end(seed):
     market, random = Market(seed), Random(seed)
     found_any = 0

@@ -16,11 +16,11 @@ from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
 from raftbook.json_format import command_from_json, dumps
-from raftbook.vocabulary.types import NEWEST_LEVEL, Role
+from raftbook.vocabulary.types import Role
 from tests.binance.signing import Trader
 from tests.support.api_keys import creation_of, key_of
 from tests.support.direct_history import answered
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import ORIGIN, MemoryNode
 from tests.support.money import SPOT
 from tests.support.sample_orders import order, sell
 from tests.support.server import with_binance
@@ -33,7 +33,7 @@ IN_PATHS = {
     "account": "alice",
     "order_id": "1",
     "client_order_id": "bid0",
-    "origin": "direct-1",
+    "origin": ORIGIN,
     "sequence": "1",
     "key_id": "key00000",
     "node_id": "n1",
@@ -69,6 +69,7 @@ REFUSED = ("/certificate", "/hmac-secret")
 
 UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
+    "/metrics": "has a line for each asset, which is little of its answer",
     "/v1/book/{symbol}?level=3&depth=5": "counts the orders of at most 500 levels a side",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
 }
@@ -76,12 +77,11 @@ SEARCHES = {
 COUNTED_MODULES = ("raftbook.", "sortedcontainers", "difflib")
 
 
-def market(size: int) -> DirectService:
+async def market(size: int) -> MemoryNode:
     """So many instruments, assets, accounts, keys and price levels, and a few times as many orders and trades."""
     numbers = range(size)
     much = {"amount": "1000000000", "op": "deposit"}
     steps = [
-        [{"op": "raise_level", "level": NEWEST_LEVEL}],
         [{"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("USD", *(f"A{n}" for n in numbers))],
         [{"op": "add_instrument", **SPOT, "symbol": f"S{n}", "base_asset": f"A{n}"} for n in numbers],
         [{**much, "account": "bob", "asset": f"A{n}", "reference": f"r{n}"} for n in numbers],
@@ -102,11 +102,9 @@ def market(size: int) -> DirectService:
     ]
     entries = [[command_from_json(dumps(document)) for document in step] for step in steps]
     entries.append([creation_of(key_of(Role.ADMIN, f"key{n:05}"), "*") for n in numbers])
-    service = DirectService()
+    service = MemoryNode()
     for commands in entries:
-        service._take(commands)
-        service._execute_waiting()
-    assert all(execution.accepted for execution in service._executions)
+        assert all(report.execution.accepted for report in await service.submit(commands, wait_s=1))
     assert service.state.exchange.journal.last_trade_id == 2 * size
     return service
 
@@ -153,7 +151,8 @@ def counted(works: dict[str, Work], name: str):
 
 async def work_of_reads(size: int) -> dict[str, Work]:
     """Every GET of both APIs, and the snapshot of every channel."""
-    service = market(size)
+    service = await market(size)
+    service.history.store  # noqa: B018 (it is written now, and not for the first read)
     app = with_binance(service)
     routes = app.doors[-1].routes
     paths = [route.path for route in routes if isinstance(route, EndpointRoute) and route.declared.method == "GET"]

@@ -14,8 +14,8 @@ from raftbook.json_format import command_from_json, dumps
 from raftbook.vocabulary.commands import RevokeKey
 from tests.binance.ws_client import WsClient
 from tests.doors.traders import ACCEPTED, DOORS, NOT_ALLOWED, NOT_TAKEN, ORDER, REFUSED, TOO_OFTEN, UNKNOWN
-from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import ALICE, ALICES_READER, KEYS, config_with_keys
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.money import MONEY
 from tests.support.server import free_listener, serve, with_binance
 from tests.support.stream_client import open_deaf_stream, open_stream
@@ -26,7 +26,7 @@ def command(**fields):
 
 
 async def node_with(config, *commands):
-    service = DirectService(config)
+    service = MemoryNode(config)
     for one in (*(command(**fields) for fields in MONEY), *commands):
         await service.submit([one], wait_s=1)
     return service
@@ -44,12 +44,11 @@ def orders_of(service) -> int:
 
 
 @pytest.fixture(params=DOORS, ids=lambda door: door.__name__)
-def enter(request, monkeypatch):
+def enter(request):
     """Opens a node that requires keys, and a connection to it at one of its doors."""
 
     @asynccontextmanager
     async def enter(key=ALICE, wait_s=30.0, **limits):
-        monkeypatch.setattr("raftbook.doors.binance.handlers.orders.TIMEOUT_S", wait_s)
         service = await node_with(config_with_keys(**limits), *KEYS)
         async with serve(with_binance(service)) as url, request.param.open(url, service, key, wait_s) as door:
             yield service, door
@@ -99,8 +98,7 @@ async def test_a_full_intake_takes_nothing_and_the_next_order_may_fit(enter):
         assert [await door.buy(), await door.buy(), orders_of(service)] == [TOO_OFTEN, ACCEPTED, 1]
 
 
-async def test_a_key_that_asks_too_often_enters_nothing(enter, monkeypatch):
-    monkeypatch.setattr("raftbook.security.rate_limits.time", type("Stopped", (), {"monotonic": lambda: 0.0}))
+async def test_a_key_that_asks_too_often_enters_nothing(enter):
     async with enter(key_requests_per_s=3) as (service, door):
         outcomes = [await door.buy() for _ in range(4)]
         assert outcomes == [ACCEPTED] * 3 + [TOO_OFTEN]

@@ -119,7 +119,7 @@ class BinanceHttp:
     @classmethod
     @asynccontextmanager
     async def open(cls, url: str, service, key: ApiKey, wait_s: float):
-        async with httpx.AsyncClient(base_url=url, verify=False) as client:
+        async with httpx.AsyncClient(base_url=url, verify=False, timeout=60) as client:
             yield cls(Trader(client, service, key))
 
     async def buy(self) -> str:

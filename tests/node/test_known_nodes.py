@@ -9,7 +9,7 @@ from raftbook.node.known_nodes import KeptNodes, founders_of, known_nodes
 from raftbook.replication.network.messages import Binding
 from raftbook.simulation.world.disk import SimulatedDisk
 from raftbook.vocabulary.records import NodeRecord
-from tests.support.direct_service import make_config
+from tests.support.memory_node import make_config
 
 FIRST = NodeRecord("n1", "127.0.0.1:7101", "127.0.0.1:8101", is_voter=True, added_at=1)
 SECOND = NodeRecord("n2", "127.0.0.1:7102", "127.0.0.1:8102", is_voter=False, added_at=3, removed_at=7, invitation="i2")

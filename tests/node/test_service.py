@@ -20,8 +20,11 @@ from raftbook.replication.network.messages import PROTOCOL_VERSION, AppendEntrie
 from raftbook.replication.network.messages import WallClock as WallClockMessage
 from raftbook.replication.storage.disk import FileDisk
 from raftbook.replication.storage.storage_space import StorageFigures
+from raftbook.replication.syncobj import use_clock
 from raftbook.vocabulary.commands import AddInstrument, AddNode, NewOrder, RaiseLevel, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
+from tests.support.direct_history import DirectHistory
+from tests.support.memory_node import START_TIME, InlineWorker
 from tests.support.small_file_system import fill, small_file_system
 
 if TYPE_CHECKING:
@@ -58,7 +61,7 @@ class WallClock:
     ahead_ns = 0
 
     def __call__(self) -> int:
-        return time.time_ns() + self.ahead_ns
+        return START_TIME + int(asyncio.get_running_loop().time() * 1e9) + self.ahead_ns
 
 
 def make_service(
@@ -66,7 +69,7 @@ def make_service(
     member_count: int,
     *,
     joins: bool = False,
-    wall_clock_ns: Callable[[], int] = time.time_ns,
+    wall_clock_ns: Callable[[], int] | None = None,
     **limits: int,
 ) -> tuple[NodeService, Peers, list[BaseException]]:
     nodes = tuple(
@@ -87,13 +90,18 @@ def make_service(
     )
     failures: list[BaseException] = []
     storage = StorageFolder(FileDisk(folder, "os"), "test", "n1", 1)
+    loop = asyncio.get_running_loop()
+    use_clock(loop.time)
     service = NodeService(
         config,
         "n1",
         storage,
         on_failure=failures.append,
         random_source=random.Random(1),
-        wall_clock_ns=wall_clock_ns,
+        clock=loop.time,
+        wall_clock_ns=wall_clock_ns or WallClock(),
+        log_worker=InlineWorker(loop.call_soon),
+        new_history=DirectHistory,
     )
     peers = Peers()
     service.attach(peers)
@@ -195,13 +203,12 @@ async def test_a_node_that_has_just_started_takes_orders_when_it_has_caught_up_w
     await service.stop()
 
 
-async def test_a_node_that_finds_no_leader_takes_orders_that_wait_for_one(tmp_path, monkeypatch):
-    monkeypatch.setattr(service_module, "FIND_LEADER_S", 0.2)
+async def test_a_node_that_finds_no_leader_takes_orders_that_wait_for_one(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 3)
-    began_at = time.monotonic()
+    began_at = service.clock()
     service.start()
     await service.wait_joined(timeout_s=5.0)
-    assert time.monotonic() - began_at >= 0.19
+    assert service.clock() - began_at >= service_module.FIND_LEADER_S
     await service.stop()
 
 
@@ -220,13 +227,12 @@ async def test_a_node_that_is_behind_since_its_disk_is_full_says_that_it_is_full
     await service.stop()
 
 
-async def test_nobody_waits_for_a_leader_longer_than_for_an_answer(tmp_path, monkeypatch):
-    monkeypatch.setattr(service_module, "FIND_LEADER_S", 3600.0)
+async def test_nobody_waits_for_a_leader_longer_than_for_an_answer(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 3)
     service.start()
-    began_at = time.monotonic()
+    began_at = service.clock()
     await asyncio.wait_for(service.wait_joined(timeout_s=0.1), 60)
-    assert time.monotonic() - began_at >= 0.09
+    assert 0.1 <= service.clock() - began_at < service_module.FIND_LEADER_S
     (report,) = await service.submit([ORDER], wait_s=0.0)
     assert report.execution is None
     await service.stop()
@@ -241,8 +247,8 @@ async def test_a_leader_goes_by_the_clocks_of_its_peers_and_says_that_its_own_is
         peers.connected = ("n2", "n3")
         for peer in peers.connected:
             service.on_connected(peer, Hello(PROTOCOL_VERSION, "test", peer, 1, False, 1))
-            service.on_message(peer, WallClockMessage(time.time_ns()))
-        assert abs(service.log_time_now - time.time_ns()) < 1_000_000_000
+            service.on_message(peer, WallClockMessage(WallClock()()))
+        assert abs(service.log_time_now - WallClock()()) < 1_000_000_000
         await wait_until(lambda: "clock is wrong" in [entry["event"] for entry in logs])
     (told,) = [entry for entry in logs if entry["event"] == "clock is wrong"]
     assert (told["clock_of"], round(told["ahead_s"])) == ("n1", 3600)
@@ -300,7 +306,7 @@ async def test_a_stall_of_an_idle_node_is_measured_from_its_beginning(tmp_path):
     for _ in range(5):
         await asyncio.sleep(0.1)
         assert service.state.exchange.instruments
-        time.sleep(0.5)  # noqa: ASYNC251 (as a request that reads a large book)
+        asyncio.get_running_loop().stand_still(0.5)  # As a request that reads a large book.
         await asyncio.sleep(0.001)
         assert service.status().longest_stall_ms >= 480
         service._stalls.longest_s = 0.0
@@ -320,7 +326,6 @@ async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_
         service, _peers, failures = make_service(tmp_path / "n1", 1)
         service.start()
         await service.submit([ORDER], wait_s=5.0)
-        await service.history.stop()  # It would give room back.
         disk = service._folder.disk
         assert disk.reserve_bytes() == 1 << 20
         service._snapshots.writer.start(1, 1, lambda: time.sleep(30) or b"")

@@ -18,7 +18,7 @@ from raftbook.process import node as runner
 from raftbook.process.node_app import server_of
 from raftbook.server import server as http_server
 from raftbook.trial.local_cluster import free_ports
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import MemoryNode
 from tests.support.server import free_listener, url_of
 
 
@@ -51,7 +51,7 @@ async def test_a_listener_that_is_out_of_descriptors_does_not(halted):
 async def test_idle_clients_cannot_use_up_the_descriptors(monkeypatch):
     monkeypatch.setattr(http_server, "_max_client_connections", lambda: 2)
     listener = free_listener()
-    server = server_of(DirectService())
+    server = server_of(MemoryNode())
     serving = asyncio.create_task(server.serve(sockets=[listener]))
     idle: list[asyncio.StreamWriter] = []
     try:

@@ -111,7 +111,7 @@ async def test_bodies_under_way_are_bounded_for_one_address_and_for_all():
 
 
 async def test_a_body_that_says_nothing_counts_until_its_request_is_answered():
-    waits = b"GET /v1/instruments?at_least=1&wait_s=20 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n"
+    waits = b"GET /v1/instruments?at_least=4&wait_s=20 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n"
     async with serving(**LIMITS) as (server, address), Clients(server, address) as clients:
         reader, _ = await clients.begin("127.0.0.2", waits + b"{}".ljust(9), held_bytes=9)
         added = json.dumps(ACME).encode()

@@ -7,7 +7,6 @@ import contextlib
 import json
 import random
 import socket
-import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -40,6 +39,7 @@ from tests.support.raw_http import (
     told,
     until,
 )
+from tests.support.server import connected_to
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -103,17 +103,19 @@ async def test_whoever_takes_too_long_is_told_and_closed():
     """All at once, at one node, which goes on answering somebody else."""
     async with serving(**TIMES) as (server, address), contextlib.AsyncExitStack() as stack:
         streams = [await stack.enter_async_context(connection(address)) for _ in SLOW]
-        began_at = time.monotonic()
+        began_at = asyncio.get_running_loop().time()
         attacks = [
             asyncio.create_task(attack(stream)) for (attack, _), stream in zip(SLOW.values(), streams, strict=True)
         ]
         while not all(attack.done() for attack in attacks):
             assert await is_alive(address)
-            assert time.monotonic() - began_at < PATIENCE_S, [
+            assert asyncio.get_running_loop().time() - began_at < PATIENCE_S, [
                 name for name, attack in zip(SLOW, attacks, strict=True) if not attack.done()
             ]
             await asyncio.sleep(0.05)
-        assert time.monotonic() - began_at >= min(TIMES.values()), "everybody has the time that was promised"
+        assert asyncio.get_running_loop().time() - began_at >= min(TIMES.values()), (
+            "everybody has the time that was promised"
+        )
         await until(lambda: not server.server_state.connections)
         assert server._table.held == 0
     assert {name: told(attack.result()) for name, attack in zip(SLOW, attacks, strict=True)} == {
@@ -123,11 +125,7 @@ async def test_whoever_takes_too_long_is_told_and_closed():
 
 async def test_a_client_that_takes_its_answer_too_slowly_is_cut_off():
     async with serving(**TIMES) as (server, address):
-        with socket.socket() as client:
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            client.setblocking(False)
-            loop = asyncio.get_running_loop()
-            await loop.sock_connect(client, address)
+        with connected_to(address[1]) as client:
             asking = asyncio.create_task(ask_without_end(client))
             await until(lambda: server.server_state.connections)
             await until(lambda: not server.server_state.connections)
@@ -154,7 +152,7 @@ async def test_an_answer_that_takes_long_is_waited_for(monkeypatch: pytest.Monke
         serving(header_timeout_s=header_timeout_s) as (server, address),
         connection(address) as (reader, writer),
     ):
-        asked_at = time.monotonic()
+        asked_at = asyncio.get_running_loop().time()
         writer.write(b"GET /v1/instruments?at_least=999&wait_s=2.5 HTTP/1.1\r\nhost: localhost\r\n\r\n")
         writer.write(REQUEST[:10])  # In time for the next one; what waits for us does not count against it.
         head = await reader.readuntil(b"\r\n\r\n")
@@ -162,7 +160,7 @@ async def test_an_answer_that_takes_long_is_waited_for(monkeypatch: pytest.Monke
         assert isinstance(protocol, http_protocol.NodeHttpProtocol)
         protocol.close_if_overdue()
         assert head.startswith(b"HTTP/1.1 503 Service Unavailable\r\n")
-        assert time.monotonic() - asked_at > 2 * header_timeout_s
+        assert asyncio.get_running_loop().time() - asked_at > 2 * header_timeout_s
         assert b"connection: close" not in head
         writer.write(REQUEST[10:])
         assert b"HTTP/1.1 200 OK\r\n" in await reader.readuntil(b'"alive"}')
@@ -202,8 +200,7 @@ async def test_who_is_still_sending_hears_that_the_request_has_failed():
     async with serving() as (server, address):
         server.server_state.app = failing
         loop = asyncio.get_running_loop()
-        with socket.create_connection(address) as client:
-            client.setblocking(False)
+        with connected_to(address[1]) as client:
             size = 16 << 20
             async with asyncio.timeout(PATIENCE_S):
                 await loop.sock_sendall(client, POST + b"content-length: %d\r\n\r\n" % size + bytes(size))
@@ -431,21 +428,18 @@ async def test_a_header_that_only_one_of_two_parsers_takes_opens_nothing(fields)
 
 
 @pytest.mark.parametrize("opcode", [PING, PONG])
-async def test_who_only_pings_is_sent_away(opcode, monkeypatch):
-    monkeypatch.setattr(websocket_protocol, "CLOSE_TIMEOUT_S", 0.1)
+async def test_who_only_pings_is_sent_away(opcode):
     async with serving() as (_, address):
         assert await websocket_end(address, frame(opcode) * 20_000) == 1008
 
 
 async def test_who_sends_too_many_tiny_fragments_is_sent_away(monkeypatch):
     monkeypatch.setattr(websocket_protocol, "MAX_TINY_FRAGMENTS_PER_S", 20)
-    monkeypatch.setattr(websocket_protocol, "CLOSE_TIMEOUT_S", 0.1)
     async with serving() as (_, address):
         assert await websocket_end(address, frame(TEXT, last=False) + frame(CONTINUATION, last=False) * 200) == 1008
 
 
-async def test_a_message_in_very_many_pieces_is_none(monkeypatch):
-    monkeypatch.setattr(websocket_protocol, "CLOSE_TIMEOUT_S", 0.1)
+async def test_a_message_in_very_many_pieces_is_none():
     pieces = frame(TEXT, b"{", last=False) + frame(CONTINUATION, last=False) * 5_000
     async with serving() as (_, address):
         assert await websocket_end(address, pieces) == 1009

@@ -75,8 +75,7 @@ async def test_a_request_that_is_refused_before_its_continue_is_the_last():
     assert b"connection: close" in heard
 
 
-async def test_a_client_that_sends_a_refused_body_to_its_end_hears_the_last_answer(monkeypatch):
-    monkeypatch.setattr("raftbook.server.http_protocol.LINGER_S", 60)
+async def test_a_client_that_sends_a_refused_body_to_its_end_hears_the_last_answer():
     size = 8 << 20
     async with serving() as (_, address), connection(address) as (reader, writer):
         writer.write(POST + b"content-length: %d\r\n" % size + CLOSE + bytes(size))

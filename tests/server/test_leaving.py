@@ -16,9 +16,9 @@ from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import server_of
 from raftbook.server import server as http_server
 from raftbook.server.server import BoundedServer
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
-from tests.support.server import free_listener, url_of
+from tests.support.server import connected_to, free_listener, url_of
 from tests.support.stream_client import open_deaf_stream, open_stream
 
 if TYPE_CHECKING:
@@ -30,10 +30,10 @@ LAST_WORDS = b"\r\nconnection: close\r\n"
 
 @contextlib.asynccontextmanager
 async def serving(
-    service: DirectService | None = None,
+    service: MemoryNode | None = None,
 ) -> AsyncIterator[tuple[BoundedServer, socket.socket]]:
     listener = free_listener()
-    server = server_of(service or DirectService())
+    server = server_of(service or MemoryNode())
     task = asyncio.create_task(server.serve(sockets=[listener]))
     try:
         async with asyncio.timeout(20):
@@ -76,7 +76,7 @@ async def test_a_client_that_has_just_been_answered_gets_one_more_answer_which_i
 
 async def test_a_request_on_a_connection_that_was_never_accepted_is_answered():
     async with serving() as (server, listener):
-        client = socket.create_connection(listener.getsockname())
+        client = connected_to(listener.getsockname()[1])
         client.sendall(REQUEST)
         # The loop has had no turn since the system took the connection.
         await server.shutdown()
@@ -147,7 +147,7 @@ def test_a_client_closes_an_idle_connection_before_the_node_does():
 
 @pytest.mark.usefixtures("endless_drain")
 async def test_a_subscriber_is_told_that_the_node_leaves_and_gets_the_answers_that_are_due():
-    service = DirectService()
+    service = MemoryNode()
     async with serving(service) as (server, listener), open_stream(url_of(listener)) as stream:
         service.stall()
         await stream.say("add_instrument", **ACME, request_id=1)
@@ -163,7 +163,7 @@ async def test_a_subscriber_is_told_that_the_node_leaves_and_gets_the_answers_th
 
 @pytest.mark.usefixtures("endless_drain")
 async def test_what_a_client_had_sent_before_it_knew_is_answered():
-    service = DirectService()
+    service = MemoryNode()
     async with serving(service) as (server, listener), open_stream(url_of(listener)) as stream:
         for number in range(200):
             await stream.say("cancel", account="alice", client_order_id=f"none-{number}", request_id=number)
@@ -176,7 +176,7 @@ async def test_what_a_client_had_sent_before_it_knew_is_answered():
 
 @pytest.mark.usefixtures("endless_drain")
 async def test_a_subscriber_that_does_not_read_does_not_hold_the_node():
-    service = DirectService()
+    service = MemoryNode()
     await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
     await service.submit([command_from_fields("new", order(f"b{number}")) for number in range(2_000)], wait_s=1.0)
     async with serving(service) as (server, listener):

@@ -9,10 +9,11 @@ import httpx
 import msgspec
 import pytest
 
+from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
 from raftbook.server.formats.media_types import CBOR, JSON
 from raftbook.server.formats.slices import SLICE_BYTES, SMALL_READING, Items, Slices
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
 
 
@@ -89,7 +90,7 @@ class TestReading:
 
 @pytest.mark.parametrize("path", ["/v1/orders", "/v1/book/ACME?level=3"])
 async def test_a_large_answer_is_true_for_its_log_index_whatever_is_entered_while_it_is_made(path):
-    service = DirectService()
+    service = MemoryNode()
     transport = httpx.ASGITransport(NodeApp(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
         await http.post("/v1/instruments", json=ACME)
@@ -99,8 +100,8 @@ async def test_a_large_answer_is_true_for_its_log_index_whatever_is_entered_whil
         reading = asyncio.create_task(http.get(path))
         entered = 0
         while not reading.done():
-            await http.post("/v1/orders", json=order(f"b{entered}"))
-            await http.delete(f"/v1/orders/by-client-id/alice/a{entered}")
+            service.execute(command_from_fields("new", order(f"b{entered}")))
+            service.execute(command_from_fields("cancel", {"account": "alice", "client_order_id": f"a{entered}"}))
             entered += 1
             await asyncio.sleep(0)  # Nothing else here gives others a turn.
 

@@ -1,4 +1,4 @@
-"""Two shards, each a node without Raft, and a gateway in front of both, in one process and without a socket."""
+"""Two shards, each a node in memory, and a gateway in front of both, in one process and without a socket."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from raftbook.process.node_app import NodeApp
 from raftbook.sharding.map_file import GatewayFile
 from raftbook.sharding.shard_map import Shard, ShardMap
 from raftbook.sharding.shards import Upstream
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ class Link(httpx.ASGITransport):
 class Market(NamedTuple):
     """`services` are the shards' nodes, `links` what leads to each, by name; `gateway` leads to the gateway."""
 
-    services: dict[str, DirectService]
+    services: dict[str, MemoryNode]
     links: dict[str, Link]
     gateway: httpx.ASGITransport
     http: httpx.AsyncClient
@@ -51,7 +51,7 @@ async def add_instruments(http: httpx.AsyncClient, symbols: Iterable[str] = ("AC
 
 @pytest.fixture
 async def market():
-    services = {name: DirectService(make_config(f"{name}:1")) for name in SYMBOLS}
+    services = {name: MemoryNode(make_config(f"{name}:1")) for name in SYMBOLS}
     links = {name: Link(NodeApp(service)) for name, service in services.items()}
     shards = [Shard(name, (f"http://{name}:1",), symbols) for name, symbols in SYMBOLS.items()]
     file = GatewayFile(ShardMap("test", shards), LimitsConfig(), SecurityConfig())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from textual.widgets import DataTable, Static
 
 from cli.commands.operating.cluster import advice
@@ -13,6 +14,7 @@ from cli.top.app import TopApp
 from cli.top.source import Source
 
 
+@pytest.mark.real_loop
 async def test_top_shows_the_markets_of_all_shards(client):
     top = TopApp(Source(client), interval_s=0.02)
     async with top.run_test(size=(150, 50)) as pilot:
@@ -22,6 +24,7 @@ async def test_top_shows_the_markets_of_all_shards(client):
         assert "2 shards" in str(top.query_one("#head", Static).render())
 
 
+@pytest.mark.real_loop
 async def test_a_shard_without_which_an_order_waits_is_named(market, client):
     assert await why_no_quorum(client) is None
     market.links["south"].is_cut = True
@@ -30,6 +33,7 @@ async def test_a_shard_without_which_an_order_waits_is_named(market, client):
     assert sentence.startswith("south: no node of south answers")
 
 
+@pytest.mark.real_loop
 async def test_verify_says_where_to_run_it(client):
     assert advice_after(await client.verify()) == [
         "a gateway has no nodes to compare; run this at a node of each shard"

@@ -12,9 +12,8 @@ from raftbook.client.arguments import path_of_order
 from raftbook.client.transport.nodes import may_have_been_taken
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.sharding.shards import problem_from
-from raftbook.vocabulary.commands import RaiseLevel
-from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.sharding.conftest import Link
+from tests.support.memory_node import ORIGIN
 from tests.support.sample_orders import ACME, order, sell
 
 if TYPE_CHECKING:
@@ -41,7 +40,7 @@ class TestCommands:
     async def test_an_order_is_executed_by_the_shard_of_its_symbol_and_by_no_other(self, market):
         before = {name: service.taken for name, service in market.services.items()}
         report = (await market.http.post("/v1/orders", json=beta())).json()
-        assert (report["status"], report["shard"], report["origin"]) == ("accepted", "south", "south:direct-1")
+        assert (report["status"], report["shard"], report["origin"]) == ("accepted", "south", f"south:{ORIGIN}")
         assert market.services["north"].taken == before["north"]
         assert market.services["south"].taken == before["south"] + 1
         assert market.services["south"].state.exchange.order_by_client_id("alice", "b1") is not None
@@ -159,8 +158,8 @@ class TestCommands:
     @pytest.mark.parametrize("way", ["once", "until it is answered"])
     async def test_a_command_is_valid_for_as_long_as_it_says(self, market, way):
         wait = "?wait=pending" if way == "once" else ""
+        market.services["south"].entry_takes_ns = 10**10
         for name, valid_for_s, status in (("b1", 1, "rejected"), ("b2", 30, "accepted")):
-            market.services["south"].pass_time(10**10)
             report = (await market.http.post(f"/v1/orders{wait}", json=beta(name, valid_for_s=valid_for_s))).json()
             report = report.get("report", report)
             if way == "once":
@@ -215,8 +214,8 @@ class TestCommands:
         assert (pending.status_code, pending.json()["status"]) == (202, "pending")
         market.services["south"].resume()
         report = (await market.http.get(pending.headers["location"])).json()
-        assert (report["status"], report["origin"], report["shard"]) == ("accepted", "south:direct-1", "south")
-        unknown = await market.http.get("/v1/submissions/direct-1/1")
+        assert (report["status"], report["origin"], report["shard"]) == ("accepted", f"south:{ORIGIN}", "south")
+        unknown = await market.http.get(f"/v1/submissions/{ORIGIN}/1")
         assert (unknown.status_code, unknown.json()["code"]) == (404, "not_held")
 
     async def test_keys_are_no_affair_of_the_gateway(self, market):
@@ -324,7 +323,6 @@ class TestReads:
     async def test_of_balances_name_their_shard(self, market):
         for shard, asset in (("north", "USD"), ("south", "EUR")):
             async with RaftbookClient(f"http://{shard}:1", transport=market.links[shard]) as node:
-                await node.submit({"op": "raise_level", "level": NEWEST_LEVEL})
                 await node.add_asset(asset, 2)
                 await node.deposit("alice", asset, "5", reference="w1")
         balances = (await market.http.get("/v1/balances?account=alice")).json()
@@ -377,8 +375,6 @@ class TestReads:
         assert (await market.http.get("/v1/orders/1?shard=north&symbol=ACME")).json()["field"] == "shard"
 
     async def test_an_order_is_found_by_whatever_name_its_client_gave_it(self, market, client):
-        for service in market.services.values():
-            service.execute(RaiseLevel(2))
         name = '../b1//?account="bob"&%2F#'
         await placed(market, beta(name))
         assert (await client.order(account="alice", client_order_id=name))["shard"] == "south"
@@ -424,9 +420,9 @@ def test_a_503_says_that_nothing_was_taken_and_a_504_that_nobody_knows(error, st
 
 async def test_a_shard_that_was_restored_gets_no_orders_and_the_others_go_on(market):
     south = market.services["south"]
-    south.cluster_id = "0" * 32
     await placed(market, beta("b1"))
-    south.cluster_id, taken = "1" * 32, south.taken
+    south.recover()
+    taken = south.taken
     refused = await market.http.post("/v1/orders", json=beta("b2"))
     assert (refused.status_code, refused.json()["code"], refused.json()["shard"]) == (421, "wrong_cluster", "south")
     assert "restart the gateway" in refused.json()["detail"]

@@ -22,7 +22,7 @@ from raftbook.sharding.map_file import load_gateway_file, parse_gateway_file
 from raftbook.sharding.shards import Upstream
 from tests.sharding.conftest import add_instruments
 from tests.support.certificates import make_certificates
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener
 from tests.support.stream_client import open_stream
 
@@ -47,7 +47,7 @@ class Nodes:
     """The shards' nodes, and what the gateway made to reach them."""
 
     def __init__(self) -> None:
-        self.apps = {name: NodeApp(DirectService(make_config(f"{name}:1"))) for name in ("north", "south")}
+        self.apps = {name: NodeApp(MemoryNode(make_config(f"{name}:1"))) for name in ("north", "south")}
         self.connected: list[str] = []
 
     def connect(self, shard: Shard) -> Upstream:

@@ -18,7 +18,7 @@ from raftbook.process.node_app import NodeApp
 from raftbook.sharding.map_file import GatewayFile
 from raftbook.sharding.shard_map import Shard, ShardMap
 from tests.sharding.conftest import SYMBOLS, add_instruments
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
 from tests.support.server import free_listener, serve, url_of
 from tests.support.stream_client import open_stream
@@ -31,7 +31,7 @@ def beta(client_order_id="b1", **fields):
 class Streams(NamedTuple):
     """A service is behind two addresses; of `first_nodes`, closing one ends that address as a node that leaves does."""
 
-    services: dict[str, DirectService]
+    services: dict[str, MemoryNode]
     first_nodes: dict[str, AsyncExitStack]
     url: str
 
@@ -43,7 +43,7 @@ async def streams():
         for name, symbols in SYMBOLS.items():
             listeners = free_listener(), free_listener()
             urls = tuple(url_of(listener) for listener in listeners)
-            services[name] = DirectService(make_config(*(url.removeprefix("http://") for url in urls)))
+            services[name] = MemoryNode(make_config(*(url.removeprefix("http://") for url in urls)))
             app = NodeApp(services[name])
             first_nodes[name] = await opened.enter_async_context(AsyncExitStack())
             await first_nodes[name].enter_async_context(serve(app, listeners[0]))
@@ -68,8 +68,7 @@ async def test_orders_in_all_shards_are_canceled_when_the_connection_ends(stream
             await asyncio.sleep(0.005)
 
 
-async def test_orders_that_a_shard_has_not_canceled_are_logged(streams, monkeypatch):
-    monkeypatch.setattr("raftbook.sharding.desk.SUBMISSION_WAIT_S", 0.1)
+async def test_orders_that_a_shard_has_not_canceled_are_logged(streams):
     with capture_logs() as logs:
         async with open_stream(streams.url) as client:
             await client.ask("cancel_on_disconnect", account="alice")
@@ -245,10 +244,9 @@ async def test_a_shard_without_a_majority_is_told_by_its_symbols_and_the_other_g
 
 
 async def test_feeds_and_orders_of_a_restored_shard_end_with_an_error(streams):
-    streams.services["south"].cluster_id = "0" * 32
     async with RaftbookClient(streams.url) as client, client.feed("book", "BETA") as feed, client.session() as session:
         await anext(feed)
-        streams.services["south"].cluster_id = "1" * 32
+        streams.services["south"].recover()
         await streams.first_nodes["south"].aclose()
         for attempt in (anext(feed), session.submit({"op": "new", **beta()})):
             with pytest.raises(ProblemError, match="restart the gateway"):

@@ -15,7 +15,7 @@ from raftbook.security.signing import STREAM_TARGET
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number, Role
 from tests.support.api_keys import KeyAuth, creation_of, headers_for, key_of
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.openapi_check import OpenApiCheck
 from tests.support.server import serve
 from tests.support.stream_client import open_stream
@@ -56,7 +56,7 @@ _checks: list[OpenApiCheck] = []
 class Venue:
     """A node that requires keys, and clients of it."""
 
-    service: DirectService
+    service: MemoryNode
     app: NodeApp
     transport: httpx.ASGITransport
     node: str
@@ -84,8 +84,8 @@ def config_with_keys(**limits):
     return msgspec.structs.replace(make_config(**limits), security=SecurityConfig(require_keys=True))
 
 
-async def venue_of(config) -> Venue:
-    service = DirectService(config)
+async def venue_of(config, *, is_upgraded: bool = True) -> Venue:
+    service = MemoryNode(config, is_upgraded=is_upgraded)
     app = NodeApp(service)
     venue = Venue(service, app, httpx.ASGITransport(app), service.origin)
     await venue.submit(ACME, *KEYS)

@@ -13,7 +13,7 @@ import msgspec
 from raftbook.config.cluster import SecurityConfig
 from raftbook.process.node_app import server_of
 from raftbook.server.server import BoundedServer
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ async def serving(
     # So that a client that reads nothing is soon noticed: accepted sockets have the buffers of their listener.
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
     config = msgspec.structs.replace(make_config(**limits), security=security or SecurityConfig())
-    server = server_of(DirectService(config), tls=tls)
+    server = server_of(MemoryNode(config), tls=tls)
     address = listener.getsockname()
     task = asyncio.create_task(server.serve(sockets=[listener]))
     try:

@@ -1,4 +1,4 @@
-"""The server of a node on a free loopback port, in the loop of the test."""
+"""The server of a node in the loop of the test: on a free loopback port, or in memory if the loop is virtual."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from raftbook.config.cluster import BinanceConfig, LimitsConfig
 from raftbook.process.node_app import NodeApp
 from raftbook.server.server import BoundedServer
+from tests.support.virtual_loop import virtual_loop
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -25,7 +26,19 @@ def with_binance(service) -> NodeApp:
 
 
 def free_listener() -> socket.socket:
-    return socket.create_server(("127.0.0.1", 0))
+    loop = virtual_loop()
+    return socket.create_server(("127.0.0.1", 0)) if loop is None else loop.new_listener()
+
+
+def connected_to(port: int) -> socket.socket:
+    """A client for which the system buffers little."""
+    if loop := virtual_loop():
+        return loop.connect(port)
+    connection = socket.socket()
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    connection.connect(("127.0.0.1", port))
+    connection.setblocking(False)
+    return connection
 
 
 def url_of(listener: socket.socket) -> str:

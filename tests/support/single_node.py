@@ -1,4 +1,4 @@
-"""A whole node in the loop of the test: its files, its Raft with nobody else in it, and its service."""
+"""A whole node in the test's loop, with real files, threads and a history process. Else use a MemoryNode."""
 
 from __future__ import annotations
 

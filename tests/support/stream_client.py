@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +11,8 @@ import cbor2
 import httpx
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
+
+from tests.support.server import connected_to
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -75,11 +76,7 @@ async def open_stream(url: str, path: str = "/v1/stream", **options: Any) -> Asy
 @asynccontextmanager
 async def open_deaf_stream(url: str, path: str = "/v1/stream") -> AsyncIterator[StreamClient]:
     """A client that reads nothing unless it is told to, and for which the systems buffer little."""
-    address = httpx.URL(url)
-    with socket.socket() as connection:
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        connection.connect((address.host, address.port))
-        connection.setblocking(False)
+    with connected_to(httpx.URL(url).port) as connection:
         async with open_stream(url, path, sock=connection, max_queue=1) as client:
             client.connection.transport.pause_reading()
             yield client

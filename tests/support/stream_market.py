@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import httpx
 
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class StreamMarket:
     """A node with an open market, and a client of its HTTP interface."""
 
-    def __init__(self, service: DirectService, figures: FeedFigures, url: str, http: httpx.AsyncClient) -> None:
+    def __init__(self, service: MemoryNode, figures: FeedFigures, url: str, http: httpx.AsyncClient) -> None:
         self.service = service
         self.figures = figures
         self.url = url
@@ -44,10 +44,10 @@ class StreamMarket:
 @asynccontextmanager
 async def open_stream_market(**limits: int) -> AsyncIterator[StreamMarket]:
     """For its clients the system buffers little, so that what they do not read waits in the node."""
-    service = DirectService(make_config(**limits))
+    service = MemoryNode(make_config(**limits))
     app = NodeApp(service)
     listener = free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-    async with serve(app, listener) as url, httpx.AsyncClient(base_url=url) as http:
+    async with serve(app, listener) as url, httpx.AsyncClient(base_url=url, verify=False) as http:
         assert (await http.post("/v1/instruments", json=ACME)).status_code == 200
         yield StreamMarket(service, app.desk.delivery.figures, url, http)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -194,7 +193,7 @@ async def read_anywhere(
         except LostAnswerError as error:
             failures.append(UnreachableError(f"{error}; is the node still running?", {url: str(error)}))
         else:
-            if answer.stale_since is None or time.monotonic() < nodes.look_again_at:
+            if answer.stale_since is None or asyncio.get_running_loop().time() < nodes.look_again_at:
                 break
             if stale is None or answer.log_index > stale.log_index:
                 stale = answer
@@ -202,7 +201,7 @@ async def read_anywhere(
     else:
         if stale is None:
             raise failure_of_all(failures)
-        nodes.look_again_at = time.monotonic() + LOOK_AGAIN_S
+        nodes.look_again_at = asyncio.get_running_loop().time() + LOOK_AGAIN_S
         nodes.stay_with(stale.url)
         answer = stale
     nodes.stale_since = answer.stale_since

@@ -1,4 +1,4 @@
-"""The gateway in front of a whole node, and in front of one whose majority and room a test can take away."""
+"""The door /v1 of a node in memory, and its clients."""
 
 from __future__ import annotations
 
@@ -9,19 +9,15 @@ import httpx
 import pytest
 
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, Venue, config_with_keys, venue_of
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.openapi_check import OpenApiCheck
 from tests.support.sample_orders import ACME, sell
-from tests.support.single_node import single_node
 from tests.support.stream_client import StreamClient, open_stream
 from tests.support.stream_market import StreamMarket, open_stream_market
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from raftbook.node.service import NodeService
 
 
 _checks: list[OpenApiCheck] = []
@@ -35,8 +31,8 @@ async def _openapi_check(client: httpx.AsyncClient) -> OpenApiCheck:
 
 
 @asynccontextmanager
-async def open_market(service: NodeService | DirectService) -> AsyncIterator[httpx.AsyncClient]:
-    """A client of the gateway to `service`; the market ACME is open. Every answer must be as OpenAPI says."""
+async def open_market(service: MemoryNode) -> AsyncIterator[httpx.AsyncClient]:
+    """A client of `service`; the market ACME is open. Every answer must be as OpenAPI says."""
     transport = httpx.ASGITransport(NodeApp(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         client.event_hooks = {"response": [(await _openapi_check(client)).check]}
@@ -46,27 +42,19 @@ async def open_market(service: NodeService | DirectService) -> AsyncIterator[htt
 
 
 @pytest.fixture
-async def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[NodeService]:
-    monkeypatch.setattr("raftbook.doors.v1.http.market.DAYS_TIMEOUT_S", 60.0)  # A busy machine delays the history.
-    async with single_node(tmp_path, max_body_bytes=65_536, max_commands_per_request=100, reports_kept=100) as service:
-        yield service
+def limits() -> dict[str, int]:
+    """Of `service`. A test gives others as a parameter of this name."""
+    return {}
 
 
 @pytest.fixture
-async def http(service: NodeService) -> AsyncIterator[httpx.AsyncClient]:
+async def service(limits: dict[str, int]) -> MemoryNode:
+    return MemoryNode(make_config(**limits))
+
+
+@pytest.fixture
+async def http(service: MemoryNode) -> AsyncIterator[httpx.AsyncClient]:
     async with open_market(service) as client:
-        yield client
-
-
-@pytest.fixture
-async def fragile_service() -> DirectService:
-    """A node that can be told to lose its majority, or to be busy."""
-    return DirectService(make_config())
-
-
-@pytest.fixture
-async def fragile_http(fragile_service: DirectService) -> AsyncIterator[httpx.AsyncClient]:
-    async with open_market(fragile_service) as client:
         yield client
 
 
@@ -103,7 +91,7 @@ async def bobs_order(bob: httpx.AsyncClient) -> dict[str, Any]:
 
 @pytest.fixture
 async def market() -> AsyncIterator[StreamMarket]:
-    """A node with an open market, behind a real socket."""
+    """A node with an open market, behind its server."""
     async with open_stream_market() as market:
         yield market
 

@@ -19,9 +19,14 @@ MAX_BODY_BYTES = 65_536
 
 
 @pytest.fixture
+def limits():
+    return {"max_body_bytes": MAX_BODY_BYTES}
+
+
+@pytest.fixture
 async def url(service):
     async with serve(NodeApp(service)) as url:
-        async with httpx.AsyncClient(base_url=url) as http:
+        async with httpx.AsyncClient(base_url=url, verify=False) as http:
             assert (await http.post("/v1/instruments", json=ACME)).status_code == 200
         yield url
 
@@ -68,7 +73,7 @@ async def test_a_body_of_unknown_length_is_refused_at_the_bound_before_it_ends(u
 
 async def test_a_client_that_sends_10_mb_all_the_same_reads_the_refusal(url, service):
     index = service.state.index
-    async with httpx.AsyncClient(base_url=url) as http:
+    async with httpx.AsyncClient(base_url=url, verify=False) as http:
         response = await http.post(
             "/v1/commands", content=b" " * (10 << 20), headers={"Content-Type": "application/json"}
         )
@@ -91,14 +96,14 @@ async def test_a_body_in_chunks_is_a_body_like_any_other(url, service):
 
 @pytest.mark.parametrize("path", ["/healthz", "/made/up", "/v1/stream"])
 async def test_every_answer_says_when_it_was_given(url, path):
-    async with httpx.AsyncClient(base_url=url) as http:
+    async with httpx.AsyncClient(base_url=url, verify=False) as http:
         response = await http.get(path)
 
     assert abs(parsedate_to_datetime(response.headers["date"]) - datetime.now(UTC)) < timedelta(minutes=1)
 
 
 async def test_a_head_request_gets_the_same_header_and_no_body(url):
-    async with httpx.AsyncClient(base_url=url) as http:
+    async with httpx.AsyncClient(base_url=url, verify=False) as http:
         for _ in range(2):
             head, whole = await http.head("/healthz"), await http.get("/healthz")
             assert (head.status_code, head.content) == (200, b"")
@@ -141,6 +146,6 @@ async def test_a_client_that_hangs_up_in_the_middle_of_its_body_changes_nothing(
         await reader.read()
     writer.close()
 
-    async with httpx.AsyncClient(base_url=url) as http:
+    async with httpx.AsyncClient(base_url=url, verify=False) as http:
         assert (await http.get("/healthz")).status_code == 200
     assert service.state.index == index

@@ -18,8 +18,8 @@ class Backend:
         self.desk = desk
         self.reads = desk.reads
         self.keys = Signatures(desk)
-        self.weights = Counts(60)
-        self.order_counts = Counts(10)
+        self.weights = Counts(60, desk.clock)
+        self.order_counts = Counts(10, desk.clock)
         self.address_requests_per_s = desk.reads.config.address_requests_per_s
         """Each answer over /ws-api shows it, and the configuration computes it anew each time."""
 

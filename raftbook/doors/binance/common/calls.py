@@ -6,7 +6,6 @@ Both ways in, HTTP and /ws-api, give the parameters as texts: numbers and `true`
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -54,7 +53,8 @@ class Counts:
 
     MOST_NAMES: Final = 20_000
 
-    def __init__(self, interval_s: int) -> None:
+    def __init__(self, interval_s: int, clock: Callable[[], float]) -> None:
+        self._clock = clock
         self._interval_s = interval_s
         self._interval = 0
         self._counts: dict[str, int] = {}
@@ -65,7 +65,7 @@ class Counts:
         return count
 
     def of(self, name: str) -> int:
-        interval = int(time.monotonic() // self._interval_s)
+        interval = int(self._clock() // self._interval_s)
         if interval != self._interval or len(self._counts) >= self.MOST_NAMES:
             self._interval = interval
             self._counts.clear()

@@ -25,7 +25,6 @@ from raftbook.security.signing import (
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import headers_for
-from tests.support.direct_service import DirectService
 from tests.support.keyed_venue import (
     ADMIN,
     ALICE,
@@ -34,6 +33,7 @@ from tests.support.keyed_venue import (
     assert_refused,
     config_with_keys,
 )
+from tests.support.memory_node import ORIGIN, MemoryNode
 from tests.support.sample_orders import order
 
 # --- Every route and every role --------------------------------------------------------------------------------------
@@ -103,7 +103,7 @@ IN_PATHS = {
     "account": "alice",
     "client_order_id": "a1",
     "order_id": "1",
-    "origin": "direct-1",
+    "origin": ORIGIN,
     "sequence": "1",
     "key_id": "nosuch01",
     "node_id": "n4",
@@ -125,7 +125,7 @@ async def test_every_route_has_its_line_in_the_table(venue):
     ids=["nobody", "read", "trade", "admin"],
 )
 async def test_a_route_serves_the_roles_that_it_is_for_and_no_others(venue, key, role):
-    # The status of a DirectService is not all that OpenAPI says.
+    # The status of a MemoryNode is not all that OpenAPI says.
     async with venue.unchecked_client(key) as client:
         for route in routes_of(venue.app):
             method, path = route.split()
@@ -151,7 +151,7 @@ async def test_a_route_of_which_nobody_has_said_who_may_use_it_stops_the_node():
     async def endpoint(_):
         return Response()
 
-    desk = NodeDesk(DirectService(config_with_keys()))
+    desk = NodeDesk(MemoryNode(config_with_keys()))
     with pytest.raises(AssertionError, match="/v1/secrets: say who may use it"):
         door_with([Route("/v1/secrets", endpoint)], desk, lambda app: app)
 
@@ -167,7 +167,7 @@ async def test_a_caller_that_has_not_signed_in_may_do_nothing_even_if_a_door_for
 
 
 async def test_where_no_keys_are_required_nobody_is_asked_for_one():
-    service = DirectService()
+    service = MemoryNode()
     async with httpx.AsyncClient(
         transport=httpx.ASGITransport(NodeApp(service)), base_url="http://localhost"
     ) as client:

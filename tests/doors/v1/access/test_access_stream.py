@@ -21,7 +21,6 @@ from raftbook.security.signing import (
 from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, headers_for
-from tests.support.direct_service import DirectService
 from tests.support.keyed_venue import (
     ADMIN,
     ALICE,
@@ -31,6 +30,7 @@ from tests.support.keyed_venue import (
     READER,
     stream_of,
 )
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import order, sell
 from tests.support.server import serve
 from tests.support.stream_client import open_stream
@@ -151,12 +151,12 @@ async def test_a_read_key_enters_nothing_over_the_stream(venue):
 async def test_an_order_whose_key_is_revoked_in_the_turn_in_which_it_comes_is_not_entered(venue, monkeypatch):
     service = venue.service
 
-    def revoke_first(_service: DirectService) -> bool:
+    def revoke_first(_service: MemoryNode) -> bool:
         service.execute(RevokeKey(ALICE.key_id))
         return True
 
     async with stream_of(venue, ALICE) as stream:
-        monkeypatch.setattr(DirectService, "has_joined", property(revoke_first))
+        monkeypatch.setattr(MemoryNode, "has_joined", property(revoke_first))
         await stream.say("new", **order(account="alice"), request_id=1)
         assert (await stream.hear())["error"]["code"] == "key_revoked"
     assert service.state.exchange.orders("alice") == []
@@ -187,15 +187,14 @@ async def test_a_key_that_a_snapshot_no_longer_has_ends_its_stream(venue):
         assert "no longer exists" in reason
 
 
-async def test_a_stream_without_a_key_in_time_is_closed(venue, monkeypatch):
-    monkeypatch.setattr("raftbook.doors.v1.stream.session.AUTHENTICATION_S", 0.05)
+async def test_a_stream_without_a_key_in_time_is_closed(venue):
     async with stream_of(venue, None) as stream:
         _, code, _ = await stream.closing()
         assert code == 4001
 
 
 async def test_without_keys_to_authenticate_is_a_misunderstanding():
-    async with serve(NodeApp(DirectService())) as url, open_stream(url) as stream:
+    async with serve(NodeApp(MemoryNode())) as url, open_stream(url) as stream:
         assert (await stream.ask("authenticate", token="x"))["code"] == "no_keys"
 
 

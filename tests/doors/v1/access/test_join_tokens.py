@@ -15,7 +15,7 @@ from raftbook.security.signing import format_key
 from raftbook.vocabulary.commands import AddNode, RaiseLevel, RemoveNode, RevokeKey
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of
-from tests.support.keyed_venue import ADMIN, ALICE
+from tests.support.keyed_venue import ADMIN, ALICE, config_with_keys, venue_of
 from tests.support.sample_orders import order
 
 INVITATION = "00000000000000aa"
@@ -27,9 +27,14 @@ def token(key=ADMIN, cluster="test", ends_in_s=60, invitation=INVITATION):
 
 
 @pytest.fixture
+async def venue():
+    return await venue_of(config_with_keys(), is_upgraded=False)
+
+
+@pytest.fixture
 async def joining(venue):
     """A client for a token."""
-    await venue.submit(RaiseLevel(2))
+    venue.service.execute(RaiseLevel(2))
     clients = []
 
     def client(api_key):

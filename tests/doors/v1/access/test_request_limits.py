@@ -9,7 +9,6 @@ from websockets.exceptions import InvalidStatus
 
 from raftbook.config.cluster import SecurityConfig
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import (
     ALICE,
     BOB,
@@ -18,6 +17,7 @@ from tests.support.keyed_venue import (
     stream_of,
     venue_of,
 )
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.raw_http import serving
 from tests.support.server import serve
 
@@ -69,7 +69,7 @@ async def test_an_address_that_asks_too_often_is_refused_before_anything_is_look
 
 
 async def test_addresses_are_limited_where_no_keys_are_required_as_well():
-    app = NodeApp(DirectService(make_config(address_requests_per_s=2)))
+    app = NodeApp(MemoryNode(make_config(address_requests_per_s=2)))
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         statuses = [(await client.get("/healthz")).status_code for _ in range(20)]
     assert statuses[:2] == [200] * 2
@@ -80,7 +80,7 @@ async def test_addresses_are_limited_where_no_keys_are_required_as_well():
     ("method", "path", "status"), [("GET", "/made/up", 404), ("PUT", "/v1/orders", 405), ("OPTIONS", "/v1/orders", 204)]
 )
 async def test_what_does_not_exist_counts_as_well(method, path, status):
-    app = NodeApp(DirectService(make_config(address_requests_per_s=2)))
+    app = NodeApp(MemoryNode(make_config(address_requests_per_s=2)))
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         answers = [await client.request(method, path) for _ in range(20)]
     assert [answer.status_code for answer in answers[:2]] == [status] * 2
@@ -90,7 +90,7 @@ async def test_what_does_not_exist_counts_as_well(method, path, status):
 
 @pytest.mark.parametrize("path", ["/v1/stream", "/made/up"])
 async def test_handshakes_of_websockets_count_as_well(path):
-    app = NodeApp(DirectService(make_config(address_requests_per_s=2)))
+    app = NodeApp(MemoryNode(make_config(address_requests_per_s=2)))
     statuses = []
     async with serve(app) as url:
         for _ in range(20):
@@ -105,7 +105,10 @@ async def test_handshakes_of_websockets_count_as_well(path):
 
 async def statuses_with(forwarded_for, *, security=None):
     """Of as many requests as there are addresses, from one machine, at a server that lets each ask twice a second."""
-    async with serving(address_requests_per_s=2, security=security) as (_, (host, port)), httpx.AsyncClient() as http:
+    async with (
+        serving(address_requests_per_s=2, security=security) as (_, (host, port)),
+        httpx.AsyncClient(verify=False) as http,
+    ):
         url = f"http://{host}:{port}/healthz"
         return [(await http.get(url, headers={"X-Forwarded-For": one})).status_code for one in forwarded_for]
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import encode_entry
-from tests.support.direct_service import START_TIME, STEP
+from raftbook.vocabulary.commands import Tick
+from tests.support.memory_node import START_TIME, STEP
 from tests.support.sample_orders import order, sell
 
 MINUTE_NS = 60 * 10**9
@@ -18,10 +17,10 @@ async def trade(http, number, price, quantity):
         assert response.status_code == 200, response.text
 
 
-async def test_the_trades_of_a_minute_are_one_candle(fragile_http):
+async def test_the_trades_of_a_minute_are_one_candle(http):
     for number, (price, quantity) in enumerate([("10.00", "1"), ("11.50", "2"), ("9.25", "3"), ("10.75", "4")]):
-        await trade(fragile_http, number, price, quantity)
-    response = await fragile_http.get("/v1/candles/ACME", params={"interval": "1m"})
+        await trade(http, number, price, quantity)
+    response = await http.get("/v1/candles/ACME", params={"interval": "1m"})
     log_index = int(response.headers["Raftbook-Log-Index"])
     trade_time = START_TIME + log_index * STEP
     assert response.json() == {
@@ -43,40 +42,37 @@ async def test_the_trades_of_a_minute_are_one_candle(fragile_http):
     }
 
 
-async def test_each_interval_with_a_trade_has_its_candle_and_limit_takes_the_latest(fragile_http, fragile_service):
-    await trade(fragile_http, 1, "10.00", "1")
-    fragile_service.pass_time(2 * MINUTE_NS)
-    await trade(fragile_http, 2, "12.00", "1")
-    fragile_service.pass_time(2 * MINUTE_NS)
-    await trade(fragile_http, 3, "14.00", "1")
-    all_of_them = (await fragile_http.get("/v1/candles/ACME", params={"interval": "1m"})).json()["candles"]
+async def test_each_interval_with_a_trade_has_its_candle_and_limit_takes_the_latest(http, service):
+    await trade(http, 1, "10.00", "1")
+    service.pass_time(2 * MINUTE_NS)
+    await trade(http, 2, "12.00", "1")
+    service.pass_time(2 * MINUTE_NS)
+    await trade(http, 3, "14.00", "1")
+    all_of_them = (await http.get("/v1/candles/ACME", params={"interval": "1m"})).json()["candles"]
     assert [candle["close"] for candle in all_of_them] == ["10.00", "12.00", "14.00"]
-    latest = (await fragile_http.get("/v1/candles/ACME", params={"interval": "1m", "limit": 2})).json()["candles"]
+    latest = (await http.get("/v1/candles/ACME", params={"interval": "1m", "limit": 2})).json()["candles"]
     assert latest == all_of_them[1:]
     for interval in ("12h", "1d", "1M"):
-        (whole,) = (await fragile_http.get("/v1/candles/ACME", params={"interval": interval})).json()["candles"]
+        (whole,) = (await http.get("/v1/candles/ACME", params={"interval": interval})).json()["candles"]
         assert (whole["open"], whole["close"], whole["trade_count"]) == ("10.00", "14.00", 3)
 
 
-async def test_a_node_that_does_not_know_all_trades_of_a_candle_says_since_when_it_counts(
-    fragile_http, fragile_service
-):
-    await trade(fragile_http, 1, "10.00", "1")
-    ahead = StateMachine.from_snapshot(fragile_service.state.to_snapshot())
-    ahead.apply(ahead.index + 1, encode_entry(ahead.exchange.time, []))
-    fragile_service.restore(ahead)
-    await trade(fragile_http, 2, "12.00", "1")
-    document = (await fragile_http.get("/v1/candles/ACME", params={"interval": "1d"})).json()
-    (first_trade, second_trade) = (await fragile_http.get("/v1/trades/ACME")).json()
+async def test_a_node_that_does_not_know_all_trades_of_a_candle_says_since_when_it_counts(http, service):
+    await trade(http, 1, "10.00", "1")
+    with service.by_snapshot():
+        service.execute(Tick())
+    await trade(http, 2, "12.00", "1")
+    document = (await http.get("/v1/candles/ACME", params={"interval": "1d"})).json()
+    (first_trade, second_trade) = (await http.get("/v1/trades/ACME")).json()
     assert first_trade["timestamp"] < document["known_from"] <= second_trade["timestamp"]
     assert document["candles"][0]["start"] < document["known_from"]
 
 
-async def test_unknown_intervals_and_symbols_name_near_ones(fragile_http):
-    wrong_interval = await fragile_http.get("/v1/candles/ACME", params={"interval": "1min"})
+async def test_unknown_intervals_and_symbols_name_near_ones(http):
+    wrong_interval = await http.get("/v1/candles/ACME", params={"interval": "1min"})
     assert (wrong_interval.status_code, wrong_interval.json()["field"]) == (400, "interval")
     assert "1m" in wrong_interval.json()["near"]
-    wrong_symbol = await fragile_http.get("/v1/candles/ACMEE")
+    wrong_symbol = await http.get("/v1/candles/ACMEE")
     assert (wrong_symbol.status_code, wrong_symbol.json()["near"]) == (404, ["ACME"])
 
 

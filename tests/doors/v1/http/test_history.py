@@ -82,8 +82,8 @@ async def test_a_wrong_page_says_what_is_expected(http):
     assert problem["detail"] == "cursor: '2' is not valid; expected the Raftbook-Next-Cursor of the page before"
 
 
-async def test_a_time_may_be_a_date_or_iso_8601(fragile_http):
-    await trade(fragile_http, 1)  # At 2023-11-14T22:13:20Z.
+async def test_a_time_may_be_a_date_or_iso_8601(http):
+    await trade(http, 1)  # At 2023-11-14T22:13:20Z.
     for params, count in (
         ({"from_time": "2023-11-14", "to_time": "2023-11-15"}, 1),
         ({"from_time": "0", "to_time": "9999-12-31"}, 1),
@@ -92,24 +92,24 @@ async def test_a_time_may_be_a_date_or_iso_8601(fragile_http):
         ({"from_time": "2023-11-14T23:13:00+01:00"}, 1),
         ({"from_time": "2023-11-14T22:14:00Z"}, 0),
     ):
-        assert len(await pages(fragile_http, "/v1/trades", **params)) == count, params
+        assert len(await pages(http, "/v1/trades", **params)) == count, params
 
 
-async def test_a_time_in_another_unit_is_refused_everywhere(fragile_http):
+async def test_a_time_in_another_unit_is_refused_everywhere(http):
     for path in ("/v1/fills", "/v1/trades", "/v1/transfers", "/v1/orders", "/v1/candles/ACME"):
-        problem = (await fragile_http.get(path, params={"to_time": 1796054400000})).json()
+        problem = (await http.get(path, params={"to_time": 1796054400000})).json()
         assert (
             problem["detail"]
             == "to_time: 1796054400000 looks like milliseconds; write nanoseconds: 1796054400000000000"
         )
-    problem = (await fragile_http.get("/v1/fills?from_time=2026-11-30T16:00:00+01:00")).json()
+    problem = (await http.get("/v1/fills?from_time=2026-11-30T16:00:00+01:00")).json()
     assert problem["detail"].endswith("in a URL, write + as %2B")
 
 
-async def test_an_expiry_may_be_iso_8601_but_not_a_date_alone(fragile_http):
-    report = (await fragile_http.post("/v1/orders", json=order("a1", expire_time="2026-11-30T16:00:00Z"))).json()
+async def test_an_expiry_may_be_iso_8601_but_not_a_date_alone(http):
+    report = (await http.post("/v1/orders", json=order("a1", expire_time="2026-11-30T16:00:00Z"))).json()
     assert report["order"]["expire_time"] == 1796054400 * 10**9
-    problem = (await fragile_http.post("/v1/orders", json=order("a2", expire_time="2026-11-30"))).json()
+    problem = (await http.post("/v1/orders", json=order("a2", expire_time="2026-11-30"))).json()
     assert (problem["code"], problem["field"]) == ("malformed", "expire_time")
 
 
@@ -130,16 +130,14 @@ async def test_trades_that_the_exchange_has_forgotten(http, monkeypatch):
     assert [trade["trade_id"] for trade in latest.json()] == [7, 8]
 
 
-async def test_candles_go_back_in_pages(fragile_http, fragile_service):
+async def test_candles_go_back_in_pages(http, service):
     for number in range(5):
-        await trade(fragile_http, number, quantity="1", not_after=2**63 - 1)
-        fragile_service.pass_time(60 * 10**9)
-    at_once = (await fragile_http.get("/v1/candles", params={"symbol": "ACME"})).json()["candles"]
+        await trade(http, number, quantity="1", not_after=2**63 - 1)
+        service.pass_time(60 * 10**9)
+    at_once = (await http.get("/v1/candles", params={"symbol": "ACME"})).json()["candles"]
     found = []
     to_time = 2**63 - 1
-    while page := (await fragile_http.get("/v1/candles/ACME", params={"limit": 2, "to_time": to_time})).json()[
-        "candles"
-    ]:
+    while page := (await http.get("/v1/candles/ACME", params={"limit": 2, "to_time": to_time})).json()["candles"]:
         found = page + found
         to_time = page[0]["start"]
     assert (len(found), found) == (5, at_once)

@@ -10,13 +10,13 @@ from cryptography import x509
 from raftbook.config.cluster_file import parse_config
 from raftbook.process.node_app import NodeApp
 from raftbook.security import certificates
-from raftbook.vocabulary.commands import AddNode, RaiseLevel, RemoveNode
+from raftbook.vocabulary.commands import AddNode, RemoveNode
 from tests.support.certificates import make_certificates
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode, make_config
 
 
 @pytest.fixture
-def service(tmp_path) -> DirectService:
+async def service(tmp_path) -> MemoryNode:
     folder = make_certificates(tmp_path / "certs", ["n1"])
     config = make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103", max_body_bytes=4096)
     security = msgspec.structs.replace(
@@ -26,16 +26,15 @@ def service(tmp_path) -> DirectService:
         key_file=str(tmp_path / "certs" / "{id}.key"),
         ca_key_file=str(folder.key_file("ca")),
     )
-    return DirectService(msgspec.structs.replace(config, security=security))
+    return MemoryNode(msgspec.structs.replace(config, security=security))
 
 
-def client_of(service: DirectService) -> httpx.AsyncClient:
+def client_of(service: MemoryNode) -> httpx.AsyncClient:
     return httpx.AsyncClient(transport=httpx.ASGITransport(NodeApp(service)), base_url="http://127.0.0.1:8101")
 
 
-def add(service: DirectService, node_id: str, host: str = "127.0.0.1") -> None:
+def add(service: MemoryNode, node_id: str, host: str = "127.0.0.1") -> None:
     number = int(node_id[1:])
-    service.execute(RaiseLevel(2))
     service.execute(AddNode(node_id, f"{host}:{7100 + number}", f"{host}:{8100 + number}"))
 
 
@@ -85,7 +84,7 @@ async def test_no_node_gets_a_certificate_with_which_it_could_pass_for_another(s
 
 async def test_a_node_without_the_key_of_the_ca_says_so():
     request = {"request": certificates.new_request(certificates.new_key()).decode()}
-    async with client_of(DirectService()) as http:
+    async with client_of(MemoryNode()) as http:
         answer = await http.get("/v1/cluster/nodes/n1/certificate", params=request)
         assert (answer.status_code, answer.json()["code"]) == (409, "no_ca_key")
         assert not (await http.get("/v1/cluster/invitation")).json()["signs_certificates"]
@@ -102,13 +101,10 @@ async def test_pages_of_nodes_that_joined_may_call_this_one(service):
 
 
 async def test_observers_make_no_majority(service):
-    service.execute(RaiseLevel(2))
-    for node in service.config.founders:
-        service.execute(node.to_command())
     for number in (4, 5, 6):
         add(service, f"n{number}")
     async with client_of(service) as http:
-        service.unreachable_nodes = {"n2"}
+        service.disconnect("n2")
         assert (await http.get("/v1/cluster")).json()["quorum"]
-        service.unreachable_nodes = {"n2", "n3"}
+        service.disconnect("n3")
         assert not (await http.get("/v1/cluster")).json()["quorum"]

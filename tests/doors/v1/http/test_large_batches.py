@@ -9,14 +9,14 @@ from raftbook.desk.entry import PART
 from raftbook.errors import BusyError
 from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
 
 ORDERS = 3 * PART + 10
 BATCH = [{"op": "new", **order(f"a{number}")} for number in range(ORDERS)]
 
 
-class Market(DirectService):
+class Market(MemoryNode):
     """`before` is called before each submission, with how many commands it has."""
 
     def __init__(self):

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from difflib import get_close_matches
 
 import httpx
 import pytest
 
+from raftbook.member.member import READY_LAG_ENTRIES, REPORT_S
 from raftbook.near_names import MOST_COMPARED, nearest
 from raftbook.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
-from tests.support.direct_service import DirectService, make_config
+from raftbook.vocabulary.commands import Tick
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
 
 READS = ["/v1/book/ACME", "/v1/trades/ACME", "/v1/instruments", "/v1/orders", "/v1/cluster", "/v1/node"]
@@ -224,14 +227,14 @@ async def test_an_iceberg_shows_the_market_its_tip(http):
 
 
 async def test_the_cluster_names_its_nodes_the_leader_and_whether_a_majority_answers():
-    service = DirectService(make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"))
+    service = MemoryNode(make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"))
     async with httpx.AsyncClient(transport=httpx.ASGITransport(NodeApp(service)), base_url="http://localhost") as http:
         document = (await http.get("/v1/cluster")).json()
         assert (document["name"], document["leader"], document["quorum"]) == ("test", "n1", True)
         assert [node["id"] for node in document["nodes"]] == ["n1", "n2", "n3"]
         assert all(node["lag"] == 0 for node in document["nodes"])
 
-        service.stall()
+        service.lose_majority()
 
         document = (await http.get("/v1/cluster")).json()
         assert (document["leader"], document["quorum"]) == (None, False)
@@ -252,21 +255,29 @@ async def test_a_node_tells_its_digests_on_demand(http, service):
     assert "digest_at" not in (await http.get("/v1/node")).json()
 
 
-async def test_health_and_readiness(fragile_http, fragile_service):
-    assert (await fragile_http.get("/healthz")).json() == {"status": "alive"}
-    assert (await fragile_http.get("/readyz")).status_code == 200
+async def test_health_and_readiness():
+    leader = MemoryNode(make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"))
+    node = leader.cluster_nodes["n2"]
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(NodeApp(node)), base_url="http://localhost") as http:
+        assert (await http.get("/healthz")).json() == {"status": "alive"}
+        assert (await http.get("/readyz")).status_code == 200
 
-    fragile_service.stall()
-    assert (await fragile_http.get("/healthz")).status_code == 200
-    assert (await fragile_http.get("/readyz")).json()["code"] == "no_quorum"
-    assert (await fragile_http.get("/readyz?noleader")).status_code == 200
+        node.stall()
+        for _ in range(READY_LAG_ENTRIES + 1):
+            leader.execute(Tick())
+        await asyncio.sleep(REPORT_S)
+        assert (await http.get("/readyz?noleader")).json()["code"] == "not_caught_up"
+        node.resume()
+        assert (await http.get("/readyz")).status_code == 200
 
-    fragile_service.resume()
-    fragile_service.ready = False
-    assert (await fragile_http.get("/readyz?noleader")).json()["code"] == "not_caught_up"
+        node.lose_majority()
+        assert node.stale_since is not None
+        assert (await http.get("/healthz")).status_code == 200
+        assert (await http.get("/readyz")).json()["code"] == "no_quorum"
+        assert (await http.get("/readyz?noleader")).status_code == 200
 
-    fragile_service.draining = True
-    assert (await fragile_http.get("/readyz?noleader")).json()["code"] == "draining"
+        node.draining = True
+        assert (await http.get("/readyz?noleader")).json()["code"] == "draining"
 
 
 # ---------------------------------------------------------------- what is not there

@@ -5,11 +5,10 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from raftbook.desk import entry, mass_cancels
 from raftbook.desk.mass_cancels import AT_ONCE, PART
 from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
-from tests.support.direct_service import DirectService
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.stream_client import open_stream
 from tests.support.stream_market import open_stream_market
@@ -17,7 +16,7 @@ from tests.support.stream_market import open_stream_market
 ORDERS = PART + 3 * AT_ONCE
 
 
-class Market(DirectService):
+class Market(MemoryNode):
     """Notes how many orders each submission has canceled; `between` is called before each."""
 
     def __init__(self):
@@ -124,9 +123,7 @@ async def test_one_that_comes_too_late_for_the_rest_says_what_went(http, market)
     assert len(await open_orders(http)) == AT_ONCE + 1
 
 
-async def test_without_a_majority_it_is_pending_like_any_command(http, market, monkeypatch):
-    monkeypatch.setattr(mass_cancels, "PATIENCE_S", 0.01)
-    monkeypatch.setattr(entry, "DEFINITE_S", 0.01)
+async def test_without_a_majority_it_is_pending_like_any_command(http, market):
     market.stall()
 
     response = await http.delete("/v1/orders", params={"account": "alice", "wait": "pending"})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 
@@ -19,8 +20,8 @@ from raftbook.server.figures import RequestCounts
 from raftbook.server.request_log import RequestLog
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import KeyAuth, creation_of, key_of
-from tests.support.direct_service import DirectService, make_config
 from tests.support.keyed_venue import READER
+from tests.support.memory_node import MemoryNode
 from tests.support.money import MONEY
 from tests.support.sample_orders import order
 
@@ -37,7 +38,12 @@ async def samples(http) -> dict[str, float]:
 
 
 async def test_the_figures_of_a_node_are_those_that_it_tells_elsewhere(http, service):
-    await http.post("/v1/orders", json=order("a1"))
+    service.stall()
+    entering = asyncio.create_task(http.post("/v1/orders", json=order("a1")))
+    await service.has_taken(2)
+    service.wait(0.5)
+    service.resume()
+    await entering
 
     found = await samples(http)
 
@@ -50,7 +56,7 @@ async def test_the_figures_of_a_node_are_those_that_it_tells_elsewhere(http, ser
     assert found["raftbook_intake_submissions"] == found["raftbook_proposals_pending"] == 0
     assert found["raftbook_submissions_executed_total"] == 4  # Feature level, node, instrument and order.
     assert found["raftbook_submit_to_report_seconds_count"] == 2
-    assert 0 < found["raftbook_submit_to_report_seconds_sum"] < 10
+    assert found["raftbook_submit_to_report_seconds_sum"] == pytest.approx(0.5)
     assert found["raftbook_log_sync_seconds_count"] >= 2
     assert found["raftbook_entry_submissions_sum"] == 4
     assert found["process_resident_memory_bytes"] > 1 << 20
@@ -81,13 +87,13 @@ async def test_requests_are_counted_by_route_and_status_and_not_by_what_clients_
 
 async def test_the_first_fault_of_a_node_is_an_increase():
     """Of a counter that is there before it: Prometheus sees no increase in one that begins at 1."""
-    service = DirectService(make_config())
+    service = MemoryNode()
     transport = httpx.ASGITransport(NodeApp(service))
     name = 'raftbook_http_requests_total{"method": "GET", "route": "/v1/book/{symbol}", "status": "500"}'
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
         assert (await samples(http))[name] == 0
         service.wait_applied = "which nobody can call"
-        assert (await http.get("/v1/book/ACME?at_least=1")).status_code == 500
+        assert (await http.get("/v1/book/ACME?at_least=99")).status_code == 500
         assert (await samples(http))[name] == 1
 
 
@@ -169,13 +175,13 @@ async def test_at_level_debug_every_request_is_logged(http, logged):
     assert 0 < line["took_ms"] < 10_000
 
 
-async def test_at_level_info_only_what_failed_for_the_node_s_own_reasons(fragile_http, fragile_service, logged):
+async def test_at_level_info_only_what_failed_for_the_node_s_own_reasons(http, service, logged):
     lines = logged("info")
 
-    await fragile_http.get("/v1/book/ACME")
-    await fragile_http.get("/v1/book/NOPE")
-    fragile_service.stall()
-    await fragile_http.get("/readyz", headers={"X-Request-Id": "r2"})
+    await http.get("/v1/book/ACME")
+    await http.get("/v1/book/NOPE")
+    service.draining = True
+    await http.get("/readyz", headers={"X-Request-Id": "r2"})
 
     (line,) = lines()
     assert (line["request_id"], line["status"], line["level"]) == ("r2", 503, "info")
@@ -184,7 +190,7 @@ async def test_at_level_info_only_what_failed_for_the_node_s_own_reasons(fragile
 async def test_a_request_that_takes_long_is_logged(logged):
     lines = logged("info")
     times = iter((100.0, 111.0))
-    app = RequestLog(NodeApp(DirectService(make_config())), RequestCounts(), clock=lambda: next(times))
+    app = RequestLog(NodeApp(MemoryNode()), RequestCounts(), clock=lambda: next(times))
 
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as http:
         await http.get("/healthz")

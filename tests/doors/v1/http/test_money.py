@@ -66,9 +66,8 @@ async def test_every_command_about_money_has_a_route(http):
     assert (await http.get("/v1/accounts/alice")).json()["status"] == "blocked"
 
 
-async def test_an_order_holds_its_cost_and_a_trade_settles_it(fragile_service, fragile_http):
-    http = fragile_http
-    fund(fragile_service)
+async def test_an_order_holds_its_cost_and_a_trade_settles_it(service, http):
+    fund(service)
     refused = await http.post("/v1/orders", json={**BUY, "quantity": "10"})
     assert (refused.status_code, refused.json()["code"]) == (409, "insufficient_funds")
 
@@ -86,42 +85,42 @@ async def test_an_order_holds_its_cost_and_a_trade_settles_it(fragile_service, f
     }
 
 
-async def test_a_market_order_may_say_what_it_spends(fragile_service, fragile_http):
-    fund(fragile_service)
-    await fragile_http.post("/v1/orders", json=SELL)
+async def test_a_market_order_may_say_what_it_spends(service, http):
+    fund(service)
+    await http.post("/v1/orders", json=SELL)
     spending = {"symbol": "SPOT", "account": "alice", "side": "buy", "spend": "350"}
-    report = (await fragile_http.post("/v1/orders", json=spending)).json()
+    report = (await http.post("/v1/orders", json=spending)).json()
     assert (report["order"]["filled_quantity"], report["order"]["status"]) == ("3", "filled")
 
 
-async def test_the_balances_of_all_are_those_of_one_log_index_though_the_node_goes_on(fragile_service):
+async def test_the_balances_of_all_are_those_of_one_log_index_though_the_node_goes_on(service):
     """While they are read, money moves between accounts, and once the node takes in a snapshot."""
-    fund(fragile_service)
+    fund(service)
     accounts = [f"a{number}" for number in range(5 * SLICE_ACCOUNTS)]
     usd = Number(10, 0)
     for account in accounts:
-        fragile_service.execute(Deposit(account, "USD", usd, "d"))
+        service.execute(Deposit(account, "USD", usd, "d"))
     turns = 0
 
     async def turn():
         nonlocal turns
         turns += 1
-        fragile_service.execute(Transfer(accounts[turns], "USD", usd, f"t{turns}", accounts[-turns]))
-        fragile_service.execute(Transfer(accounts[-turns - 9], "USD", usd, f"t{turns}", f"new{turns}"))
+        service.execute(Transfer(accounts[turns], "USD", usd, f"t{turns}", accounts[-turns]))
+        service.execute(Transfer(accounts[-turns - 9], "USD", usd, f"t{turns}", f"new{turns}"))
         if turns == 3:
-            fragile_service.restore_from_itself()
+            service.restore_from_itself()
 
-    index, texts = await balances_of_all(lambda: fragile_service.feed, "USD", turn)
+    index, texts = await balances_of_all(lambda: service.feed, "USD", turn)
 
     assert turns > 5
-    exchange = fragile_service.state.exchange
-    assert index == fragile_service.state.index
+    exchange = service.state.exchange
+    assert index == service.state.index
     assert list(map(msgspec.json.decode, texts)) == list(map(record_to_json, exchange.balances(None, "USD")))
 
 
-async def test_an_asset_that_there_is_not_is_a_404_that_names_near_ones(fragile_service, fragile_http):
-    fund(fragile_service)
-    response = await fragile_http.get("/v1/balances", params={"asset": "USDT"})
+async def test_an_asset_that_there_is_not_is_a_404_that_names_near_ones(service, http):
+    fund(service)
+    response = await http.get("/v1/balances", params={"asset": "USDT"})
     assert (response.status_code, response.json()["code"], response.json()["near"]) == (404, "unknown_asset", ["USD"])
 
 

@@ -20,7 +20,7 @@ from raftbook.json_format.typed.spellings import value_of
 from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.types import EventKind, Reason
 from tests.fuzzing.__main__ import PROJECT_FOLDER
-from tests.support.direct_service import DirectService, make_config
+from tests.support.memory_node import MemoryNode
 from tests.support.openapi_check import OpenApiCheck
 
 FILES_AND_STREAM = {"/", "/assets/{name:path}", "/v1/stream", "/docs", "/docs/{name:path}"}
@@ -33,7 +33,7 @@ async def document(http):
 
 
 async def test_every_route_is_described_but_the_pages_and_the_stream(document):
-    app = NodeApp(DirectService(make_config()))
+    app = NodeApp(MemoryNode())
     routes = app.doors[-1].routes
 
     described = {(path, method.upper()) for path, operations in document["paths"].items() for method in operations}

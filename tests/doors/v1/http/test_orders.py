@@ -103,33 +103,31 @@ async def test_who_does_not_want_to_wait_gets_202_and_a_place_to_ask_again(http)
     assert settled.json()["order"]["client_order_id"] == "a1"
 
 
-async def test_a_wait_in_vain_ends_in_outcome_unknown_and_the_order_is_still_executed_once(
-    fragile_http, fragile_service
-):
-    fragile_service.stall()
+async def test_a_wait_in_vain_ends_in_outcome_unknown_and_the_order_is_still_executed_once(http, service):
+    service.stall()
 
-    response = await fragile_http.post("/v1/orders", json=order(), params={"wait_s": "0.02"})
+    response = await http.post("/v1/orders", json=order(), params={"wait_s": "0.02"})
 
     assert response.status_code == 503
     assert int(response.headers["retry-after"]) >= 1
     problem = response.json()
     assert problem["code"] == "outcome_unknown"
     assert problem["report"]["status"] == "pending"
-    fragile_service.resume()
-    assert (await fragile_http.get(problem["report"]["next"], params={"wait_s": "5"})).json()["status"] == "accepted"
-    assert (await fragile_http.post("/v1/orders", json=order())).json()["events"][0]["duplicate"] is True
+    service.resume()
+    assert (await http.get(problem["report"]["next"], params={"wait_s": "5"})).json()["status"] == "accepted"
+    assert (await http.post("/v1/orders", json=order())).json()["events"][0]["duplicate"] is True
 
 
-async def test_a_busy_node_says_when_to_come_again_and_takes_nothing(fragile_http, fragile_service):
-    fragile_service.busy_answers = 1
+async def test_a_busy_node_says_when_to_come_again_and_takes_nothing(http, service):
+    service.busy_answers = 1
 
-    response = await fragile_http.post("/v1/orders", json=order())
+    response = await http.post("/v1/orders", json=order())
 
     assert response.status_code == 429
     assert response.headers["retry-after"] == "1"
     assert response.json()["code"] == "busy"
-    assert response.json()["retry_after_s"] == 0.01
-    assert await book(fragile_http) == ([], [])
+    assert response.json()["retry_after_s"] == 0.1
+    assert await book(http) == ([], [])
 
 
 async def test_a_node_that_drains_takes_nothing_and_still_answers_reads(http, service):
@@ -141,15 +139,15 @@ async def test_a_node_that_drains_takes_nothing_and_still_answers_reads(http, se
     assert (await http.get("/v1/book/ACME")).status_code == 200
 
 
-async def test_a_node_that_has_just_started_and_is_behind_takes_nothing(fragile_http, fragile_service):
-    fragile_service.is_behind = True
-    taken = fragile_service.taken
+async def test_a_node_that_has_just_started_and_is_behind_takes_nothing(http, service):
+    service.is_behind = True
+    taken = service.taken
 
-    response = await fragile_http.post("/v1/orders", json=order())
+    response = await http.post("/v1/orders", json=order())
 
     assert (response.status_code, response.json()["code"]) == (503, "not_caught_up")
     assert response.headers["retry-after"] == "1"
-    assert fragile_service.taken == taken
+    assert service.taken == taken
 
 
 # ---------------------------------------------------------------- replace and cancel
@@ -292,6 +290,7 @@ async def test_pending_commands_are_collected_by_origin_and_sequence(http):
     assert [report["order"]["client_order_id"] for report in settled.json()] == [f"a{number}" for number in range(20)]
 
 
+@pytest.mark.parametrize("limits", [{"max_commands_per_request": 100, "reports_kept": 100}])
 async def test_a_report_that_the_node_has_forgotten_is_a_404(http):
     first = (await http.post("/v1/orders", json=order())).json()
     for start in (0, 100):
@@ -436,7 +435,7 @@ async def test_an_unknown_order_is_a_404_that_names_near_ones(http):
     assert (await http.get("/v1/orders/999")).json()["code"] == "unknown_order"
 
 
-async def test_for_near_ones_only_the_latest_few_orders_are_looked_at(fragile_http, fragile_service):
+async def test_for_near_ones_only_the_latest_few_orders_are_looked_at(http, service):
     """An account may have very many, and any client may ask for what does not exist."""
 
     class LookedAt(dict):
@@ -451,27 +450,25 @@ async def test_for_near_ones_only_the_latest_few_orders_are_looked_at(fragile_ht
             raise AssertionError("nobody needs all of them")
 
     commands = [{"op": "new", **order(f"order-{number}", price="1.00", quantity="1")} for number in range(300)]
-    assert (await fragile_http.post("/v1/commands", json=commands)).status_code == 200
-    account = fragile_service.state.exchange.registry.accounts["alice"]
+    assert (await http.post("/v1/commands", json=commands)).status_code == 200
+    account = service.state.exchange.registry.accounts["alice"]
     account.open_orders = looked_at = LookedAt(account.open_orders)
     looked_at.names = []
 
-    response = await fragile_http.get("/v1/orders/by-client-id/alice/order299")
+    response = await http.get("/v1/orders/by-client-id/alice/order299")
 
     assert response.json()["near"][0] == "order-299"
     assert len(looked_at.names) == MOST_COMPARED
-    unknown = await fragile_http.get("/v1/orders/by-client-id/nobody/order299")
+    unknown = await http.get("/v1/orders/by-client-id/nobody/order299")
     assert (unknown.status_code, unknown.json()["near"]) == (404, [])
 
 
-async def test_a_read_waits_until_the_log_is_applied_that_far(fragile_http, fragile_service):
-    fragile_service.stall()
-    pending = asyncio.ensure_future(fragile_http.post("/v1/orders", json=order(), params={"wait_s": "5"}))
-    reading = asyncio.ensure_future(
-        fragile_http.get("/v1/orders", params={"at_least": fragile_service.state.index + 1})
-    )
+async def test_a_read_waits_until_the_log_is_applied_that_far(http, service):
+    service.stall()
+    pending = asyncio.ensure_future(http.post("/v1/orders", json=order(), params={"wait_s": "5"}))
+    reading = asyncio.ensure_future(http.get("/v1/orders", params={"at_least": service.state.index + 1}))
     await asyncio.sleep(0)
-    fragile_service.resume()
+    service.resume()
 
     response = await reading
 
@@ -486,13 +483,13 @@ async def test_a_read_that_would_wait_too_long_is_not_caught_up(http, service):
     assert "retry-after" in response.headers
 
 
-async def test_a_linearizable_read_goes_through_the_log_and_needs_a_majority(fragile_http, fragile_service):
-    before = fragile_service.state.index
+async def test_a_linearizable_read_goes_through_the_log_and_needs_a_majority(http, service):
+    before = service.state.index
 
-    response = await fragile_http.get("/v1/orders", params={"consistency": "linearizable"})
+    response = await http.get("/v1/orders", params={"consistency": "linearizable"})
 
     assert response.status_code == 200
     assert int(response.headers["raftbook-log-index"]) > before
-    fragile_service.stall()
-    refused = await fragile_http.get("/v1/orders", params={"consistency": "linearizable", "wait_s": "0.02"})
+    service.stall()
+    refused = await http.get("/v1/orders", params={"consistency": "linearizable", "wait_s": "0.02"})
     assert (refused.status_code, refused.json()["code"]) == (503, "no_quorum")

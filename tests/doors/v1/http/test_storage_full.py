@@ -8,16 +8,15 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.errors import ProblemError
 from raftbook.process.node_app import NodeApp
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
-from tests.support.single_node import single_node
-
-MORE_THAN_ANY_DISK_HAS_BYTES = 1 << 40
 
 
 @pytest.fixture
-async def transport(tmp_path):
-    async with single_node(tmp_path, storage_reserve_bytes=MORE_THAN_ANY_DISK_HAS_BYTES) as service:
-        yield httpx.ASGITransport(NodeApp(service))
+async def transport():
+    service = MemoryNode()
+    service.fill_disk(free_bytes=1_000)
+    return httpx.ASGITransport(NodeApp(service))
 
 
 @pytest.fixture
@@ -53,7 +52,7 @@ async def test_reads_go_on_and_say_how_much_room_there_is(http):
         assert (await http.get(path)).status_code == 200
     node = (await http.get("/v1/node")).json()
     assert node["storage_full"] is True
-    assert 0 < node["storage_free_bytes"] < MORE_THAN_ANY_DISK_HAS_BYTES
+    assert node["storage_free_bytes"] == 1_000
     (member,) = (await http.get("/v1/cluster")).json()["nodes"]
     assert member["storage_full"] is True
 

@@ -28,12 +28,11 @@ async def send(http, *commands):
 
 
 @pytest.fixture
-async def http(fragile_http):
+async def http(http):
     assets = [{"op": "add_asset", "asset": "USD", "decimals": 2}, {"op": "add_asset", "asset": "COIN", "decimals": 0}]
-    await send(fragile_http, {"op": "raise_level", "level": 4})
-    reports = await send(fragile_http, *assets, COINS, {"op": "new", **sell()}, money("deposit", "carol"))
+    reports = await send(http, *assets, COINS, {"op": "new", **sell()}, money("deposit", "carol"))
     assert {report["status"] for report in reports} == {"accepted"}
-    return fragile_http
+    return http
 
 
 def about(account):

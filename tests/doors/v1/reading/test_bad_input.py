@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from raftbook.vocabulary.types import OrderType, SelfTradePrevention, Side, TimeInForce
 from tests.doors.v1.conftest import open_market
 from tests.support.effort import tries
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order
-from tests.support.single_node import single_node
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -24,11 +24,9 @@ DEEP = b"[" * 20_000
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def service(tmp_path_factory):
+async def service():
     """One for all, since nothing here may change it."""
-    folder = tmp_path_factory.mktemp("node")
-    async with single_node(folder, max_body_bytes=65_536, max_commands_per_request=100, reports_kept=100) as service:
-        yield service
+    return MemoryNode(make_config(max_body_bytes=65_536, max_commands_per_request=100, reports_kept=100))
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

@@ -9,11 +9,11 @@ from tests.support.sample_orders import ACME, order
 
 
 @pytest.fixture
-async def http(fragile_http):
-    await fragile_http.post("/v1/instruments", json={**ACME, "symbol": "OTHER"})
+async def http(http):
+    await http.post("/v1/instruments", json={**ACME, "symbol": "OTHER"})
     for fields in (order("buy"), order("sell", side="sell", price="900"), order("other", symbol="OTHER")):
-        assert (await fragile_http.post("/v1/orders", json=fields)).status_code == 200
-    return fragile_http
+        assert (await http.post("/v1/orders", json=fields)).status_code == 200
+    return http
 
 
 async def open_orders(http):

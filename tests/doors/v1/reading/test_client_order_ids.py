@@ -22,8 +22,8 @@ from raftbook.order_files import OrderFileReader
 from raftbook.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from tests.order_files.made_workbooks import workbook
-from tests.support.direct_service import DirectService
 from tests.support.effort import tries
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
 from tests.support.strategies import client_order_ids
 
@@ -88,7 +88,7 @@ async def test_an_id_is_the_same_on_its_whole_way(http, service, name):
 
 
 async def test_at_level_1_a_wider_id_is_refused_with_what_to_do_and_stops_no_other_order():
-    service = DirectService()
+    service = MemoryNode(is_upgraded=False)
     service.execute(command_from_json(json.dumps({"op": "add_instrument", **ACME})))
     transport = httpx.ASGITransport(NodeApp(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import cbor2
 import pytest
 
-from tests.support.direct_service import START_TIME
+from tests.support.memory_node import START_TIME
 from tests.support.sample_orders import ACME, order, sell
 
 S = 1_000_000_000
@@ -13,16 +13,12 @@ IN_CBOR = {"Content-Type": "application/cbor", "Accept": "application/json"}
 
 
 @pytest.fixture
-async def late(fragile_service, fragile_http):
+async def late(service, http):
     """A client of a node whose log comes to each command 10 s after it was taken."""
-    await fragile_http.post("/v1/instruments", json={**ACME, "symbol": "BETA"})
-    await fragile_http.post("/v1/orders", json=order("a1"))
-
-    async def pass_time(_request):
-        fragile_service.pass_time(10 * S)
-
-    fragile_http.event_hooks["request"].append(pass_time)
-    return fragile_http
+    await http.post("/v1/instruments", json={**ACME, "symbol": "BETA"})
+    await http.post("/v1/orders", json=order("a1"))
+    service.entry_takes_ns = 10 * S
+    return http
 
 
 def in_time(answer):
@@ -72,7 +68,7 @@ async def test_what_came_too_late_names_both_clocks(late):
 
 
 async def test_an_expire_time_that_has_passed_is_held_against_log_time(late):
-    answer = (await late.post("/v1/orders", json=order("a2", expire_time=START_TIME))).json()
+    answer = (await late.post("/v1/orders", json=order("a2", expire_time=START_TIME, valid_for_s=30))).json()
     assert answer["code"] == "expired"
     assert f"(log time was {answer['report']['timestamp']})" in answer["detail"]
 
@@ -96,9 +92,9 @@ async def test_a_validity_that_says_nothing_clear_is_refused(http, fields, words
 
 
 async def test_commands_on_the_stream_say_the_same(market, client):
+    market.service.entry_takes_ns = 10 * S
     for valid_for_s, status in ((1, "rejected"), (30, "accepted")):
         for encoding in ("json", "cbor"):
-            market.service.pass_time(10 * S)
             name = f"{encoding}-{status}"
             await client.say("new", encoding=encoding, request_id=name, **order(name, valid_for_s=valid_for_s))
             answers = await client.hear_until(lambda message: "report" in message)

@@ -20,9 +20,9 @@ IN_CBOR = {"Content-Type": "application/cbor", "Accept": "application/json"}
 
 
 @pytest.fixture
-async def http(fragile_http):
-    await fragile_http.post("/v1/instruments", json=ETH)
-    return fragile_http
+async def http(http):
+    await http.post("/v1/instruments", json=ETH)
+    return http
 
 
 async def test_one_order(http):
@@ -91,7 +91,7 @@ async def test_the_decimals_of_an_asset_decide_a_deposit(http):
 
 
 async def test_the_stream_and_the_python_client(market):
-    async with httpx.AsyncClient(base_url=market.url) as http:
+    async with httpx.AsyncClient(base_url=market.url, verify=False) as http:
         await http.post("/v1/instruments", json=ETH)
     async with RaftbookClient(market.url) as client, client.session() as session:
         for door in (session, client):

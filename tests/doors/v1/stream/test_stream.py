@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.desk.feeds import delivery as stream_delivery
-from raftbook.engine import Entry, Run
 from raftbook.feed import symbol_feed
 from raftbook.json_format import command_from_fields
-from raftbook.state_machine import StateMachine
-from tests.support.direct_service import START_TIME
 from tests.support.feed_followers import BookFollower
+from tests.support.memory_node import FOUNDED_AT
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.stream_client import open_stream
 from tests.support.stream_market import open_stream_market
@@ -26,7 +23,7 @@ async def test_a_book_begins_with_a_snapshot_and_goes_on_with_an_update_for_ever
         "type": "snapshot",
         "symbol": "ACME",
         "sequence": 3,
-        "log_index": 2,
+        "log_index": FOUNDED_AT + 2,
         "timestamp": snapshot["timestamp"],
         "status": "trading",
         "bids": [],
@@ -43,7 +40,7 @@ async def test_a_book_begins_with_a_snapshot_and_goes_on_with_an_update_for_ever
         "type": "update",
         "symbol": "ACME",
         "sequence": 6,
-        "log_index": 3,
+        "log_index": FOUNDED_AT + 3,
         "timestamp": told["timestamp"],
         "bids": [["101.50", "1"]],
         "asks": [["101.00", "0"], ["101.50", "0"]],
@@ -158,8 +155,7 @@ async def test_a_sequence_that_this_node_has_not_applied_yet_is_waited_for(marke
     assert (await client.hear())["sequence"] == 4
 
 
-async def test_but_not_for_ever(market, client, monkeypatch):
-    monkeypatch.setattr(stream_delivery, "AHEAD_WAIT_S", 0.05)
+async def test_but_not_for_ever(market, client):
     error = await client.ask("subscribe", **SUBSCRIPTION, from_sequence=9, request_id=5)
     assert (error["type"], error["code"], error["request_id"]) == ("error", "sequence_ahead", 5)
     unknown = await client.ask("subscribe", channel="book", symbol="ACNE", from_sequence=9)
@@ -169,10 +165,9 @@ async def test_but_not_for_ever(market, client, monkeypatch):
 
 async def test_when_the_node_takes_a_snapshot_its_subscribers_get_one_too(market, client):
     await client.ask("subscribe", **SUBSCRIPTION)
-    ahead = StateMachine.from_snapshot(market.service.state.to_snapshot())
     commands = (command_from_fields("new", order("b1")), command_from_fields("new", order("b2", price="99.00")))
-    ahead.apply_entry(ahead.index + 1, Entry(START_TIME, (Run("peer.1", 1, commands),)))
-    market.service.restore(ahead)
+    with market.service.by_snapshot():
+        market.service.execute(*commands)
     message = await client.hear()
     assert (message["type"], message["sequence"]) == ("snapshot", 3)
     assert message["bids"] == [["100.25", "5"], ["99.00", "5"]]

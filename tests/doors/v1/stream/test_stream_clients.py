@@ -63,17 +63,15 @@ async def test_a_snapshot_may_be_larger_than_the_bound():
         assert (await client.hear())["type"] == "update"
 
 
-async def test_the_server_pings_and_closes_who_does_not_answer(monkeypatch):
-    monkeypatch.setattr(websocket_protocol, "PING_INTERVAL_S", 0.05)
-    monkeypatch.setattr(websocket_protocol, "PONG_TIMEOUT_S", 0.2)
-    async with open_stream_market() as market, open_stream(market.url) as client:
+async def test_the_server_pings_and_closes_who_does_not_answer():
+    async with open_stream_market() as market, open_stream(market.url, ping_interval=None) as client:
         [protocol] = websockets_of_the_node()
 
         async def look_until(condition) -> None:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(websocket_protocol.PING_INTERVAL_S + websocket_protocol.PONG_TIMEOUT_S + 5):
                 while not condition():
                     protocol.close_if_overdue()  # As the server does every so often.
-                    await asyncio.sleep(0.005)
+                    await asyncio.sleep(1)
 
         heard_at = protocol._heard_at
         await look_until(lambda: protocol._heard_at > heard_at)  # The client says nothing but its answers to pings.

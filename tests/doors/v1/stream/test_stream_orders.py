@@ -41,7 +41,7 @@ async def test_a_command_that_is_not_waited_for_is_pending(market, client):
 async def test_what_was_not_taken_is_an_error(market, client):
     market.service.busy_answers = 1
     error = (await client.ask("new", **order(), request_id=1))["error"]
-    assert (error["status"], error["code"], error["retry_after_s"]) == (429, "busy", 0.01)
+    assert (error["status"], error["code"], error["retry_after_s"]) == (429, "busy", 0.1)
     market.service.draining = True
     error = (await client.ask("new", **order(), request_id=2))["error"]
     assert (error["status"], error["code"]) == (503, "draining")
@@ -94,7 +94,8 @@ async def test_what_a_snapshot_has_executed_is_an_error_that_says_where_to_look(
     market.service.stall()
     await client.say("new", **order(), request_id=1)
     await market.service.has_taken(2)
-    market.service.cover_waiting()
+    with market.service.by_snapshot():
+        market.service.resume()
     error = (await client.hear())["error"]
     assert error["code"] == "not_held"
     assert "client order id" in error["detail"]
