@@ -102,6 +102,8 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, object], repor
     is_limit_order = command.get("side") and command.get("order_type") in (None, "limit")
     has_price = command.get("price") or command.get("spend") or command.get("peg")
     if reason == Reason.INVALID_ORDER.value and is_limit_order and not has_price:
+        if command.get("peg_offset") is not None:
+            return "add --peg, which says from which side of the book the offset counts"
         return "add --price, or --type market for an order that trades at once at any price"
     # The report shows an order that is closed already, which says enough.
     if reason == Reason.UNKNOWN_ORDER.value and not report.get("order"):

@@ -73,6 +73,7 @@ _WORDS: Final = {
     **dict.fromkeys(("symbol", "client_order_id", "side", "key_id", "role", "name", "quantity"), "{}"),
     "spend": "for {}",
     "price": "@ {}",
+    "peg": "peg {}",
     "stop_price": "stop {}",
     "display_quantity": "displays {}",
     "leaves_quantity": "leaves {}",

@@ -19,7 +19,7 @@ from cli.common.access import Access, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import remedy_of
 from cli.common.submission import new_client_order_id, with_plain_numbers
-from cli.display.errors import ExitCode, tell
+from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import OutputFormat, print_json, wants_table
 from cli.files.bulk_submission import opened, refusal
 from cli.files.matcher import ORIGIN, execute
@@ -43,7 +43,7 @@ from raftbook.json_format.numbers import average_price
 from raftbook.order_files.streams import command_of
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import first_level
-from raftbook.vocabulary.commands import TAIL, Command, NewOrder, SetStatus
+from raftbook.vocabulary.commands import Command, NewOrder, SetStatus
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import AccountRecord
 from raftbook.vocabulary.snapshot_rows import OrderRow
@@ -53,6 +53,7 @@ from raftbook.vocabulary.types import (
     AccountStatus,
     OrderStatus,
     OrderType,
+    Peg,
     SelfTradePrevention,
     Side,
     TimeInForce,
@@ -244,14 +245,13 @@ _NOT_SHOWN: Final = {
     "self_trade_prevention": SelfTradePrevention.NONE.label,
 }
 """The fields of an order that its document may leave out."""
-_TAIL: Final = {field.name for field in TAIL}
-"""The estimate leaves these fields out. They only decide the terms with which an order is accepted."""
 _WORDS: Final[Mapping[str, Any]] = {
     "side": Side,
     "order_type": OrderType,
     "time_in_force": TimeInForce,
     "status": OrderStatus,
     "self_trade_prevention": SelfTradePrevention,
+    "peg": Peg,
 }
 
 
@@ -268,8 +268,12 @@ def _order(json: Mapping[str, Any], exchange: Exchange) -> Order:
             row[name] = _units(value, decimals.get(name, quantities))
     is_iceberg = row["status"] == OrderStatus.OPEN and row["visible_quantity"] is not None
     row["hidden_quantity"] = row["leaves_quantity"] - row["visible_quantity"] if is_iceberg else 0
-    fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row and name not in _TAIL}
-    return order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
+    fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
+    order = order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
+    if "peg" in json:  # Its price came from the book. The document does not show whether it was entered with a limit.
+        order.entered = order.terms()
+        order.entered.price = NONE
+    return order
 
 
 def _units(text: str, decimals: int) -> int:
@@ -370,9 +374,27 @@ def _dry_run_of(commands: Sequence[Command], access: Access) -> DryRun:
     return DryRun(talk(access, lambda client: view_for(client, commands)), time.time_ns())
 
 
+def _of_one_shard(
+    gateway: Mapping[str, Any], instruments: Sequence[Mapping[str, Any]], commands: Sequence[Command]
+) -> tuple[Mapping[str, Any], list[Mapping[str, Any]]]:
+    """The cluster and the instruments of the shard that the commands name. Each shard has its own order ids."""
+    symbols = {getattr(command, "symbol", None) for command in commands}
+    shards = [shard for shard in gateway["shards"] if symbols.intersection(shard["symbols"])]
+    own = [instrument for instrument in instruments for shard in shards if instrument["shard"] == shard["shard"]]
+    if len(shards) != 1 or any("base_asset" in instrument for instrument in own):
+        raise WrongUsageError(
+            "through a gateway, --dry-run can try only orders of one shard without money; give --url of a node of the "
+            "shard"
+        )
+    return shards[0]["cluster"] or {}, [{name: one[name] for name in one if name != "shard"} for one in own]
+
+
 async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> MarketView:
     """The part of the market that these commands concern."""
-    instruments = await client.instruments()
+    cluster: Mapping[str, Any] = await client.cluster()
+    instruments: Sequence[Mapping[str, Any]] = await client.instruments()
+    if "shards" in cluster:
+        cluster, instruments = _of_one_shard(cluster, instruments, commands)
     accounts = {str(account) for command in commands if (account := getattr(command, "account", None)) is not None}
     orders: list[Any] = []
     for account in sorted(accounts):
@@ -386,15 +408,12 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
         if symbol in concerned:
             books[symbol] = await client.book(symbol, level=3)
             last_prices.update([(symbol, trade["price"]) for trade in await client.trades(symbol, limit=1)])
-    cluster: Mapping[str, Any] = await client.cluster()
-    # A gateway has no level of its own, but one for each shard.
-    clusters = [shard["cluster"] or {} for shard in cluster.get("shards", ())] or [cluster]
     view = MarketView(
         instruments,
         books,
         last_prices,
         [order for order in orders if order["symbol"] in known],
-        feature_level=min(NEWEST_LEVEL, *(one.get("feature_level", 1) for one in clusters)),
+        feature_level=min(NEWEST_LEVEL, cluster.get("feature_level", 1)),
     )
     if not any("base_asset" in instrument for instrument in instruments):
         return view

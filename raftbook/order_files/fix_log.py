@@ -30,6 +30,8 @@ _REPLACE_FIELDS: Final = ("1", "38", "44", "99", "111", "1138")
 _WITHOUT_INITIATING: Final = "6"
 """The value of ExecInst (18) for "participate, don't initiate"."""
 _ALL_OR_NONE: Final = "G"
+_PEGS: Final = frozenset("LMOPRTWa")
+"""The values of ExecInst for a price that follows the market."""
 
 
 def is_fix(line: bytes) -> bool:
@@ -58,6 +60,12 @@ class FixLog(LineFormat):
         # An order that is filled whole or killed meets every minimum.
         if kind in ("D", "G") and has_minimum and value_of("time_in_force", tags.get("59", "")) != "fok":
             raise InvalidCommandError("raftbook has no orders with MinQty (110) or all-or-none (18=G); remove the tag")
+        if kind in ("D", "G") and (
+            _PEGS.intersection(instructions) or tags.get("1094") or tags.get("211", "").strip("0.")
+        ):
+            raise InvalidCommandError(
+                "this order follows the market (tag 18, 211 or 1094), and orders in raftbook do not; remove the tag"
+            )
         if kind == "D":
             passive = {"post_only": True} if _WITHOUT_INITIATING in instructions else {}
             return [{"op": "new", **self._fields(tags, _ORDER_FIELDS), **passive}]

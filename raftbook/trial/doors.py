@@ -118,8 +118,15 @@ class StreamDoor(Door):
 
     chooses_nodes = True
 
-    def __init__(self, cluster: LocalCluster, ledger: Ledger, encoding: Literal["json", "cbor"] = "json") -> None:
+    def __init__(
+        self,
+        cluster: LocalCluster,
+        ledger: Ledger,
+        encoding: Literal["json", "cbor"] = "json",
+        least_wait_s: float = DEFAULT_WAIT_S,
+    ) -> None:
         super().__init__(cluster, ledger)
+        self._least_wait_s = least_wait_s
         self._encoding = encoding
         self._client: RaftbookClient | None = None
         self.session: Session | None = None
@@ -133,7 +140,7 @@ class StreamDoor(Door):
 
             async def submit(command: Command, attempt: Attempt) -> None:
                 try:
-                    self.ledger.reported(attempt, await session.submit(command, wait_s=max(wait_s, DEFAULT_WAIT_S)))
+                    self.ledger.reported(attempt, await session.submit(command, wait_s=max(wait_s, self._least_wait_s)))
                 except NO_ANSWER as error:
                     _failed([attempt], error)
 

@@ -186,7 +186,7 @@ class _Check:
         # `raftbook cluster remove-node` makes linearizable reads of its own while it waits.
         ticks, reads = self.counts["ticks"], self._ledger.barriers
         if reads is not None and not self.counts["removals"]:
-            self._require(ticks <= reads, "log has ticks without a cause", f"{ticks} for {reads} linearizable reads")
+            self._require(ticks <= reads, "excess of ticks", f"{ticks} for {reads} linearizable reads")
 
     def _confirmed(self, record: Record) -> Iterator[tuple[Attempt, list[_Copy]]]:
         """Checks each definite answer, and yields it with the copies that it may tell of."""

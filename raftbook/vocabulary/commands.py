@@ -110,7 +110,7 @@ class NewOrder(NamedTuple):
 
 
 FROZEN_FIELDS: Final = NewOrder._fields.index("spend") + 1
-"""So many fields of an order are read and written by hand, for speed. Their bytes never change."""
+"""The number of fields of an order that are read and written by hand, for speed. Their bytes never change."""
 TAIL: Final = fields_of(NewOrder)[FROZEN_FIELDS:]
 """The later fields. Commands, events and snapshots have them at the end of an order, up to the last one that is set."""
 TAIL_LEVELS: Final = [field.added.level for field in TAIL if field.added is not None]

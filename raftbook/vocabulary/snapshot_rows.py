@@ -136,7 +136,7 @@ _OF_ORDER: Final = _fields(
 )
 _OrderFields: Any = _order_fields(
     "OrderFields",
-    {name.replace("visible", "hidden"): hint for name, hint in _OF_ORDER.items()},
+    {"hidden_quantity" if name == "visible_quantity" else name: hint for name, hint in _OF_ORDER.items()},
     "maker_fee",
     "taker_fee",
 )

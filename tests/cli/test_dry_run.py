@@ -12,6 +12,7 @@ from cli.files.dry_run import DryRun, in_words, view_for
 from raftbook.client import RaftbookClient
 from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
+from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.memory_node import START_TIME, MemoryNode
 from tests.support.money import MONEY
 from tests.tiers import seeds
@@ -64,6 +65,14 @@ async def book(client):
         new("carol", "b2", "buy", "2", "100.00"),
     )
     return client
+
+
+async def test_a_copy_of_a_pegged_order_is_known_by_what_was_entered(book):
+    pegged = new("alice", "p", "buy", "1", peg="same_side")
+    await submit(book, {"op": "raise_level", "level": NEWEST_LEVEL})
+    await submit(book, pegged)
+    copy, other = await try_out(book, pegged, new("alice", "p", "buy", "1", "100.00"))
+    assert (in_words(copy)[:20], other["reason"]) == ("was submitted before", "duplicate_client_order_id")
 
 
 class TestWhatItSays:

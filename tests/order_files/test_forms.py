@@ -159,6 +159,12 @@ def test_a_condition_of_a_fix_order_is_not_dropped(tag):
     assert order["time_in_force"] == "fok"
 
 
+@pytest.mark.parametrize("tag", ["18=R", "18=6 M", "211=-0.5", "1094=5"])
+def test_a_fix_order_that_follows_the_market_does_not_become_a_plain_one(tag):
+    ((_, fault),) = faults(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|{tag}|\n")
+    assert "follows the market" in fault
+
+
 def test_a_program_may_have_no_orders_today():
     assert read("[]\n") == ([], ["the array is empty; it has no orders"])
 

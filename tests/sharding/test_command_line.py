@@ -10,8 +10,12 @@ from textual.widgets import DataTable, Static
 from cli.commands.operating.cluster import advice
 from cli.commands.operating.verify import advice_after
 from cli.common.diagnosis import why_no_quorum
+from cli.display.errors import WrongUsageError
+from cli.files.dry_run import DryRun, in_words, view_for
 from cli.top.app import TopApp
 from cli.top.source import Source
+from raftbook.json_format import command_from_fields
+from tests.support.sample_orders import order, sell
 
 
 @pytest.mark.real_loop
@@ -31,6 +35,14 @@ async def test_a_shard_without_which_an_order_waits_is_named(market, client):
     assert (await why_no_quorum(client) or "").startswith("south: no node of south answers")
     *_, sentence = advice(await client.cluster(), {})
     assert sentence.startswith("south: no node of south answers")
+
+
+async def test_a_dry_run_tries_the_orders_of_one_shard(client):
+    await client.submit_many([{"op": "new", **sell(symbol=symbol)} for symbol in ("ACME", "BETA")])
+    acme, beta = (command_from_fields("new", order(symbol=symbol)) for symbol in ("ACME", "BETA"))
+    assert in_words(DryRun(await view_for(client, [beta]), 0).try_out(beta)).startswith("would trade")
+    with pytest.raises(WrongUsageError, match="give --url of a node"):
+        await view_for(client, [acme, beta])
 
 
 @pytest.mark.real_loop

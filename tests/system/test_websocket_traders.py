@@ -9,7 +9,7 @@ from collections import Counter
 from raftbook.client import LocalBook, RaftbookClient
 from raftbook.trial.doors import StreamDoor
 from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower
-from tests.system.clients import Clients, wait_for
+from tests.system.clients import PATIENT_WAIT_S, Clients, wait_for
 from tests.system.stopped_nodes import check_against_logs
 
 
@@ -72,7 +72,9 @@ async def test_traders_and_their_feeds_go_on_when_the_leader_is_killed(make_clus
     cluster = make_cluster()
     await cluster.start_and_elect()
     urls, encodings = [*cluster.urls.values()] * 2, itertools.cycle(("json", "cbor"))
-    clients = Clients(cluster, count=6, commands_per_s=30, door=lambda *of: StreamDoor(*of, next(encodings)))
+    clients = Clients(
+        cluster, count=6, commands_per_s=30, door=lambda *of: StreamDoor(*of, next(encodings), PATIENT_WAIT_S)
+    )
     readers = [
         Reader(urls[number % 3 :][:3], account, "l3" if number % 4 > 1 else "book", next(encodings))
         for number, account in enumerate(clients.accounts)
@@ -107,4 +109,5 @@ async def test_traders_and_their_feeds_go_on_when_the_leader_is_killed(make_clus
             assert any(feed.resumptions for reader in readers for feed in reader.feeds)
             for task in following:
                 task.cancel()
+        assert clients.ledger.resubmitted == 0, "a session answers each command itself, also across a failover"
         await check_against_logs(cluster, clients)

@@ -39,9 +39,9 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
 
 
-_FROZEN_FIELDS: Final = 19
+_FIELDS_BEFORE_TAIL: Final = 19
 """The fields of an OrderState before its tail."""
-_HEAD: Final = array_head(_FROZEN_FIELDS)
+_HEAD: Final = array_head(_FIELDS_BEFORE_TAIL)
 _TAIL_NAMES: Final = [field.name for field in TAIL]
 _AFTER_NIL: Final = (NIL - 0x100) << 8
 """Two bytes as an integer with a sign: nil, and the byte that is added to this. Compiled, this is faster than bytes."""
@@ -50,7 +50,7 @@ _TWO_NILS: Final = _AFTER_NIL + NIL
 
 @final
 class Tail:
-    """The later fields of an order (commands.TAIL) as they were entered, with numbers in lowest terms. None changes.
+    """The later fields of an order (commands.TAIL) as they were entered, in lowest terms. A tail never changes.
 
     `fields` has those that are set, by name. `plain` has all up to the last of those, and `text` their bytes in events.
     `head` begins an order with this tail. It is as long as that of any other order.
@@ -62,7 +62,7 @@ class Tail:
         self.fields = {_TAIL_NAMES[at]: value for at, value in enumerate(values) if value is not None}
         self.plain: list[PlainValue] = decode_plain(encode_plain(values))
         self.text = b"".join([encode_plain(value) for value in values])
-        self.head = array_head(_FROZEN_FIELDS + len(values))
+        self.head = array_head(_FIELDS_BEFORE_TAIL + len(values))
 
 
 def tail_of(order: object) -> Tail | None:

@@ -147,7 +147,7 @@ FAULTS = (
         ("stock_commands.failure_of_what_is_executed",),
         (
             f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_says_what_became_of_it_whoever_leads",
-            f"{_CRASHES}::test_an_order_resubmitted_elsewhere_after_its_node_died_gets_the_first_answer",
+            f"{_CRASHES}::test_orders_whose_node_dies_before_it_answers_are_executed_once",
         ),
     ),
     Fault(
@@ -162,7 +162,7 @@ FAULTS = (
         ("stock_commands.failed_send",),
         (
             f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_sends_it_when_the_connection_is_back",
-            f"{_PARTITIONS}::test_orders_entered_at_a_follower_that_is_cut_off_are_executed_once_when_it_is_back",
+            f"{_PARTITIONS}::test_orders_wait_at_a_follower_that_is_cut_off_and_are_judged_when_it_is_back",
         ),
     ),
     Fault(

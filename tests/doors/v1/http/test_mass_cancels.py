@@ -148,3 +148,20 @@ async def test_over_the_stream_what_follows_it_is_done_after_it():
         assert [event["client_order_id"] for event in events] == [f"a{number}" for number in range(ORDERS)]
         assert last["canceled_count"] == ORDERS
         assert await open_orders(market.http) == ["later"]
+
+
+async def test_an_order_that_waits_behind_it_does_not_enter_a_node_that_has_begun_to_leave():
+    async with open_stream_market() as market, open_stream(market.url, max_size=None) as client:
+        await market.enter(*(order(f"a{number}") for number in range(AT_ONCE + 1)))
+        node = market.service
+        node.stall()
+        taken = node.taken
+        await client.say("cancel_all", account="alice", request_id=1)
+        await client.say("new", **order("later"), request_id=2)
+        await node.has_taken(taken + 1)
+        node.draining = True
+        node.resume()
+        answers = {answer["request_id"]: answer for answer in (await client.hear(), await client.hear())}
+
+        assert (answers[1]["report"]["status"], answers[2]["error"]["code"]) == ("accepted", "draining")
+        assert node.state.exchange.orders() == []

@@ -125,6 +125,15 @@ async def test_updates_of_an_interval_are_one(market, client):
     assert len(follower.sides[0]) == 6
 
 
+async def test_updates_are_made_while_their_interval_lasts_so_that_its_end_does_not_hold_the_node(market, client):
+    await client.ask("subscribe", **SUBSCRIPTION, interval_ms=10_000)
+    await market.enter(order("first"))
+    sequence = (await client.hear())["sequence"]
+    for number in range(3):
+        await market.enter(order(f"b{number}"))
+    assert [held.is_made for held in market.service.feed.updates_after("ACME", sequence)] == [True] * 3
+
+
 async def test_resuming_goes_on_behind_the_sequence_that_was_seen(market, client):
     for number in range(5):
         await market.enter(order(f"b{number}"))
