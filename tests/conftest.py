@@ -6,6 +6,7 @@ import asyncio
 import gc
 import logging
 import os
+import random
 import time
 from pathlib import Path
 
@@ -72,8 +73,13 @@ def pytest_asyncio_loop_factories(item: pytest.Item):
     """The quick tests in `IN_VIRTUAL_TIME` run in virtual time, unless they have the marker `real_loop`."""
     is_virtual = item.nodeid.startswith(IN_VIRTUAL_TIME) and tier_of(item) == "quick"
     if is_virtual and item.get_closest_marker("real_loop") is None:
-        return {"virtual": VirtualLoop}
+        return {"virtual": _seeded_virtual_loop}
     return {"real": asyncio.new_event_loop}
+
+
+def _seeded_virtual_loop() -> VirtualLoop:
+    random.seed(0)  # Node and client draw some of their pauses.
+    return VirtualLoop()
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -13,7 +13,6 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
 from raftbook.config.cluster import BinanceConfig
-from raftbook.desk.feeds import staleness
 from raftbook.doors.binance.market_streams import Stream
 from raftbook.process.node_app import server_of
 from raftbook.server.websocket_protocol import NodeWebSocketProtocol
@@ -345,9 +344,7 @@ async def test_a_client_that_reads_too_slowly_is_disconnected():
         assert (code, "subscriber_backlog_bytes" in reason) == (4008, True)
 
 
-async def test_a_node_that_is_cut_off_from_the_majority_sends_its_readers_away(service, url, monkeypatch):
-    for name in ("REVIEW_S", "SPREAD_S"):
-        monkeypatch.setattr(staleness, name, 0.01)
+async def test_a_node_that_is_cut_off_from_the_majority_sends_its_readers_away(service, url):
     async with read(url, "/ws/spot@bookTicker") as reader:
         await reader.hear()
         service.stale_since = 1

@@ -36,7 +36,7 @@ async def test_orders_and_cancels_are_in_time(client, nodes, monkeypatch):
 
 async def test_a_session_that_fell_behind_log_time_is_in_time_again_after_one_refusal(client, nodes):
     async with client.session() as session:
-        nodes.service.pass_time(10 * S)
+        nodes.service.pass_time(3600 * S)
         late = await session.submit(new("a1"))
         assert (late["status"], late["reason"]) == ("rejected", "submission_expired")
         assert (await session.submit(new("a2")))["status"] == "accepted"

@@ -10,20 +10,13 @@ from raftbook.client import RaftbookClient
 from raftbook.client.transport import http
 from raftbook.desk.feeds import staleness
 from tests.client.commands import new
-from tests.client.two_nodes import PATIENCE_S
 
 SINCE = 1_800_000_000_000_000_000
 
 
-@pytest.fixture(autouse=True)
-def quickly(monkeypatch):
-    for name, value in {"REVIEW_S": 0.01, "SPREAD_S": 0.01, "SHORTEST_STAY_S": 0.3, "LONGEST_STAY_S": 0.4}.items():
-        monkeypatch.setattr(staleness, name, value)
-
-
 @pytest.fixture
 async def book(client):
-    async with client.local_book("ACME") as book, asyncio.timeout(PATIENCE_S):
+    async with client.local_book("ACME") as book, asyncio.timeout(5 * staleness.LONGEST_STAY_S):
         yield book
 
 
@@ -32,7 +25,7 @@ async def test_a_book_leaves_the_node_that_is_cut_off_and_was_never_stale(client
     nodes.views[0].stale_since = SINCE
     while book.url != nodes.second:
         assert book.stale_since is None
-        await asyncio.sleep(0.001)
+        await asyncio.sleep(0.01)
     await client.submit(new("a1"))
     await book.wait_until(lambda book: book.top.bid is not None)
     assert (book.sequence, book.stale_since) == (2, None)
@@ -55,7 +48,7 @@ async def test_where_every_node_is_cut_off_the_last_book_stays_and_says_so(clien
 
     # It is sent on now and then, and each time it stays where it comes to.
     resumptions = book.resumptions
-    await asyncio.sleep(1)
+    await asyncio.sleep(2 * staleness.LONGEST_STAY_S)
     assert resumptions < book.resumptions <= resumptions + 4
     told.append((book.stale_since, book.top.bid.price))
     assert told == [(SINCE, "100.25")] * 2
@@ -103,7 +96,7 @@ async def test_where_there_is_none_reads_say_so_and_ask_all_nodes_only_now_and_t
     # The fourth request asks which nodes there are, since the client has tried to leave its node.
     assert asked == [nodes.first, nodes.second, nodes.first, nodes.first, nodes.first]
 
-    client._nodes.look_again_at -= http.LOOK_AGAIN_S
+    await asyncio.sleep(http.LOOK_AGAIN_S)
     nodes.views[1].stale_since = None
     await client.book("ACME")
     assert (client.url, client.stale_since) == (nodes.second, None)

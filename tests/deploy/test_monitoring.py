@@ -17,8 +17,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from raftbook.config.cluster_file import load_config
 from raftbook.process.node_app import NodeApp
+from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME
-from tests.support.single_node import single_node
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 DEPLOY = ROOT / "deploy"
@@ -45,19 +45,18 @@ def dashboard_queries() -> list[str]:
 QUERIES = [*dashboard_queries(), *(rule["expr"] for rule in rules())]
 
 
-async def told_by_a_node(tmp_path) -> set[str]:
+async def told_by_a_node() -> set[str]:
     """The names of all samples of a node that has had a request."""
-    async with single_node(tmp_path) as service:
-        transport = httpx.ASGITransport(NodeApp(service))
-        async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
-            await http.post("/v1/instruments", json=ACME)
-            await http.post("/v1/assets", json={"asset": "USD", "decimals": 2})
-            text = (await http.get("/metrics")).text
+    transport = httpx.ASGITransport(NodeApp(MemoryNode()))
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
+        await http.post("/v1/instruments", json=ACME)
+        await http.post("/v1/assets", json={"asset": "USD", "decimals": 2})
+        text = (await http.get("/metrics")).text
     return {sample.name for family in text_string_to_metric_families(text) for sample in family.samples}
 
 
-async def test_every_metric_that_is_queried_is_one_that_a_node_tells(tmp_path):
-    told = await told_by_a_node(tmp_path)
+async def test_every_metric_that_is_queried_is_one_that_a_node_tells():
+    told = await told_by_a_node()
 
     queried = {name for query in QUERIES for name in METRIC.findall(query)}
 
@@ -65,8 +64,8 @@ async def test_every_metric_that_is_queried_is_one_that_a_node_tells(tmp_path):
     assert len(queried) > 25
 
 
-async def test_the_dashboard_shows_every_figure_of_a_node(tmp_path):
-    own = {name for name in await told_by_a_node(tmp_path) if name.startswith("raftbook_")}
+async def test_the_dashboard_shows_every_figure_of_a_node():
+    own = {name for name in await told_by_a_node() if name.startswith("raftbook_")}
 
     shown = {name for query in QUERIES for name in METRIC.findall(query)}
 

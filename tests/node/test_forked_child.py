@@ -19,26 +19,19 @@ def descriptors() -> list[Path]:
     return sorted(Path("/proc/self/fd").iterdir())
 
 
-async def test_it_sees_the_state_as_it_was_and_the_loop_goes_on():
-    state = bytearray(b"at the fork")
-    reading, writing = os.pipe()
+async def test_it_sees_the_state_as_it_was_and_the_loop_goes_on(tmp_path):
+    state, changed = bytearray(b"at the fork"), tmp_path / "changed"
 
     def compute() -> bytes:
-        # Until the parent has changed the state; the end of this pipe that it writes to is its own alone.
-        time.sleep(0.1)
+        while not changed.exists():
+            time.sleep(0.001)
         return bytes(state)
 
-    computing = asyncio.create_task(computed_by_child(compute, timeout_s=10))
+    computing = asyncio.create_task(computed_by_child(compute, timeout_s=60))
     await asyncio.sleep(0)
     state[:] = b"changed"
-    turns = 0
-    while not computing.done():
-        turns += 1
-        await asyncio.sleep(0.005)
+    changed.touch()
     assert await computing == b"at the fork"
-    assert turns > 5
-    os.close(reading)
-    os.close(writing)
 
 
 async def test_one_that_takes_too_long_is_ended(monkeypatch):

@@ -45,10 +45,9 @@ async def serving(
         await task
 
 
-@pytest.fixture
-def endless_drain(monkeypatch):
-    """A node that waits until its time for leaving is over would not leave in this test."""
-    monkeypatch.setattr(http_server, "DRAIN_S", 3600)
+async def leave_early(server: BoundedServer) -> None:
+    """Fails if the node waits until its time for leaving is over."""
+    await asyncio.wait_for(server.shutdown(), http_server.DRAIN_S - 0.1)
 
 
 async def ask(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
@@ -127,13 +126,12 @@ def test_a_node_that_stood_still_while_it_left_takes_nobody_for_quiet():
     assert LAST_WORDS in answer
 
 
-@pytest.mark.usefixtures("endless_drain")
 async def test_quiet_connections_end_with_a_refusal_of_the_request_that_may_be_on_its_way():
     async with serving() as (server, listener):
         idle = [await asyncio.open_connection(*listener.getsockname()) for _ in range(3)]
         for reader, writer in idle[1:]:
             await ask(reader, writer)
-        await server.shutdown()
+        await leave_early(server)
         for reader, writer in idle:
             answer = await reader.read()
             assert answer.startswith(b"HTTP/1.1 503 ")
@@ -145,14 +143,13 @@ def test_a_client_closes_an_idle_connection_before_the_node_does():
     assert LimitsConfig().keep_alive_timeout_s > 2 * 5, "httpx keeps idle connections for 5 s"
 
 
-@pytest.mark.usefixtures("endless_drain")
 async def test_a_subscriber_is_told_that_the_node_leaves_and_gets_the_answers_that_are_due():
     service = MemoryNode()
     async with serving(service) as (server, listener), open_stream(url_of(listener)) as stream:
         service.stall()
         await stream.say("add_instrument", **ACME, request_id=1)
         await service.has_taken(1)
-        leaving = asyncio.create_task(server.shutdown())
+        leaving = asyncio.create_task(leave_early(server))
         assert await stream.hear() == {"type": "server_shutdown"}
         service.resume()
         messages, code, _ = await stream.closing()
@@ -161,20 +158,18 @@ async def test_a_subscriber_is_told_that_the_node_leaves_and_gets_the_answers_th
         await leaving
 
 
-@pytest.mark.usefixtures("endless_drain")
 async def test_what_a_client_had_sent_before_it_knew_is_answered():
     service = MemoryNode()
     async with serving(service) as (server, listener), open_stream(url_of(listener)) as stream:
         for number in range(200):
             await stream.say("cancel", account="alice", client_order_id=f"none-{number}", request_id=number)
-        leaving = asyncio.create_task(server.shutdown())
+        leaving = asyncio.create_task(leave_early(server))
         messages, code, _ = await stream.closing()
         assert {message["request_id"] for message in messages if "request_id" in message} == set(range(200))
         assert code == 1001
         await leaving
 
 
-@pytest.mark.usefixtures("endless_drain")
 async def test_a_subscriber_that_does_not_read_does_not_hold_the_node():
     service = MemoryNode()
     await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
@@ -186,7 +181,7 @@ async def test_a_subscriber_that_does_not_read_does_not_hold_the_node():
             async with asyncio.timeout(20):
                 while not buffered_bytes(server):  # noqa: ASYNC110 (nobody tells)
                     await asyncio.sleep(0.002)
-            await server.shutdown()
+            await leave_early(server)
             assert not server.server_state.connections
 
 

@@ -331,7 +331,7 @@ class MemoryNode(NodeService):
         if not self._misses_entries:
             super().applied(index)
 
-    # A leader is never in these states, so a test sets them. tests/node/test_service.py shows how a node gets there.
+    # A leader is never in these states, so a test sets them. tests/node shows how a node gets into them.
 
     @property
     def stale_since(self) -> int | None:

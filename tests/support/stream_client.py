@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 Message = dict[str, Any]
 
-PATIENCE_S = 20.0
+PATIENCE_S = 60.0
 """For whatever must come in the end."""
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from raftbook.desk.feeds import staleness
@@ -11,12 +13,6 @@ from tests.support.stream_client import open_stream
 SINCE = 1_800_000_000_000_000_000
 STALE = {"type": "stale", "since": SINCE}
 BOOK = {"channel": "book", "symbol": "ACME"}
-
-
-@pytest.fixture
-def quickly(monkeypatch):
-    for name, value in {"REVIEW_S": 0.01, "SPREAD_S": 0.01, "SHORTEST_STAY_S": 0.3, "LONGEST_STAY_S": 0.4}.items():
-        monkeypatch.setattr(staleness, name, value)
 
 
 @pytest.mark.parametrize(
@@ -41,7 +37,7 @@ async def test_reads_of_the_market_say_since_when_they_may_be_out_of_date(market
     assert answer.headers.get("Raftbook-Stale-Since") == (str(SINCE) if is_marked else None)
 
 
-async def test_subscribers_are_told_and_then_sent_to_another_node(market, client, quickly):
+async def test_subscribers_are_told_and_then_sent_to_another_node(market, client):
     await client.ask("subscribe", **BOOK)
     await client.ask("subscribe", channel="orders", account="alice")
     market.service.stale_since = SINCE
@@ -50,7 +46,7 @@ async def test_subscribers_are_told_and_then_sent_to_another_node(market, client
     assert "resume at another node" in reason
 
 
-async def test_who_enters_orders_alone_stays(market, client, quickly):
+async def test_who_enters_orders_alone_stays(market, client):
     async with open_stream(market.url) as subscriber:
         await subscriber.ask("subscribe", **BOOK)
         market.service.stale_since = SINCE
@@ -59,23 +55,21 @@ async def test_who_enters_orders_alone_stays(market, client, quickly):
     assert answer["report"]["status"] == "accepted"
 
 
-async def test_answers_that_are_due_come_before_the_end(market, client, quickly):
+async def test_answers_that_are_due_come_before_the_end(market, client):
     await client.ask("subscribe", **BOOK)
     market.service.stall()
     await client.say("new", **order("a1"), request_id=1)
     await market.service.has_taken(2)
     market.service.stale_since = SINCE
     assert await client.hear() == STALE
-    async with open_stream(market.url) as other:
-        await other.ask("subscribe", **BOOK)
-        await other.closing()
+    await asyncio.sleep(2 * staleness.SPREAD_S)
     market.service.resume()
     messages, code, _ = await client.closing()
     assert [message["request_id"] for message in messages if "request_id" in message] == [1]
     assert code == 4009
 
 
-async def test_who_comes_to_a_stale_node_is_told_first_gets_the_last_book_and_is_sent_on_later(market, quickly):
+async def test_who_comes_to_a_stale_node_is_told_first_gets_the_last_book_and_is_sent_on_later(market):
     market.service.stale_since = SINCE
     async with open_stream(market.url) as client:
         assert await client.ask("subscribe", **BOOK) == STALE
@@ -85,7 +79,7 @@ async def test_who_comes_to_a_stale_node_is_told_first_gets_the_last_book_and_is
         assert (await client.closing())[1] == 4009
 
 
-async def test_who_stayed_is_told_when_the_node_is_back(market, quickly):
+async def test_who_stayed_is_told_when_the_node_is_back(market):
     market.service.stale_since = SINCE
     async with open_stream(market.url) as client:
         await client.ask("subscribe", **BOOK)
