@@ -1,6 +1,6 @@
-"""The types of a cluster's configuration. config_file.py reads it, and config_checks.py checks it.
+"""The types of a cluster's configuration. cluster_file.py reads it, and checks.py checks it.
 
-Each field declares its own limits, and an example if an error message needs one. config_checks.py has the rules between
+Each field declares its own limits, and an example if an error message needs one. checks.py has the rules between
 several fields. Code that gets a Config can rely on all of them.
 
 docs/hooks/configuration_reference.py generates the configuration reference from the docstrings and comments below.

@@ -1,7 +1,7 @@
 """What becomes of each command about API keys.
 
 The exchange keeps the keys, so that all nodes have the same ones, but does not use them itself. The node that receives
-a request checks who signed it, and what the key allows (desk/access.py).
+a request checks who signed it, and what the key allows (desk/keys.py).
 """
 
 from __future__ import annotations
