@@ -16,6 +16,8 @@ from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
+from mypy_extensions import i64
+
 from raftbook.engine.invariants import check_state
 from raftbook.engine.state.listing import Fees
 from raftbook.engine.state.order import OrderRequest, order_of
@@ -340,7 +342,11 @@ def _restore_closed(state: State, account: str, fields: object) -> None:
         raise ValueError(f"snapshot: order {row.order_id} occurs twice")
     closed.restore(row, cast("Sequence[PlainValue]", fields), state.registry.accounts.get(row.account))
     listing = state.books[row.symbol].listing
-    listing.closed_net_quantity += row.filled_quantity if row.side == BUY else -row.filled_quantity
+    filled: i64 = row.filled_quantity  # Compiled, the sum wraps around only if both are of this type.
+    if row.side == BUY:
+        listing.closed_net_quantity += filled
+    else:
+        listing.closed_net_quantity -= filled
 
 
 def _register(registry: OrderRegistry, waiting: list[Order]) -> None:
