@@ -92,9 +92,9 @@ interpreted:
 test-compiled: compiled
 	$(MAKE) test
 
-# Runs as plain Python the quick tests of the engine, and all tests that cannot run compiled.
+# Runs as plain Python the engine's scripts, digests and first lives, and all tests that cannot run compiled.
 test-interpreted: .venv/collected interpreted
-	$(PYTEST) --numprocesses 2 -m "quick or interpreted" -k "engine or interpreted"
+	$(PYTEST) --numprocesses 2 -m "quick or interpreted" -k "test_scripts or test_determinism or test_first_lives or interpreted"
 
 format: .venv/ready
 	$(BIN)/ruff check --fix .

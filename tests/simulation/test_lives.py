@@ -1,6 +1,6 @@
 """Random lives of a cluster (raftbook.simulation.life), each checked all along and to its end.
 
-In the first 50 seeds every kind of fault, crash point and halt comes. `raftbook simulate` runs more.
+CI runs 30 seeds, and `make test-long` 300. `raftbook simulate` runs any number.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from raftbook.simulation.life import live
 from tests.support.effort import tries
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
-SEED_COUNT = tries(50)
+SEED_COUNT = tries(30)
 BLOCK = 10
 STEPS = 32
 

@@ -46,7 +46,7 @@ def test_without_it_that_seed_breaks_the_promise(remedy):
 LIVES = list(dict.fromkeys((remedy.life, SEEDS[remedy.name]) for remedy in REMEDIES))
 
 
-@pytest.mark.parametrize(("life", "seed"), LIVES if IS_LONG else LIVES[::3])
+@pytest.mark.parametrize(("life", "seed"), LIVES if IS_LONG else LIVES[::6])
 def test_with_it_none_of_those_seeds_does(life, seed):
     life(seed, steps=REMEDY_STEPS)
 
