@@ -32,7 +32,7 @@ from raftbook.simulation.workload import OrderFlow
 from raftbook_bench import binance, cluster, engine, feed, history, neighbours, processes, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
-from raftbook_bench.load import PREFIX, Generator, Load, Result, WebSocket, _requests, run_load
+from raftbook_bench.load import PREFIX, Generator, Load, Result, WebSocket, _requests
 from raftbook_bench.measurement import Bench, BenchmarkFailedError, Measurement, medians, percentile
 from tests.support.prepared_processes import PreparedCluster
 
@@ -217,9 +217,9 @@ async def test_the_same_orders_over_v1_and_over_binances_api(bench, monkeypatch)
         assert (figures["leader_cpu_to_v1"] == 1) == name.startswith("/v1")
 
 
-async def test_in_an_open_loop_a_standstill_is_charged_to_all_orders_that_were_due(tmp_path, monkeypatch):
+async def test_in_an_open_loop_a_standstill_is_charged_to_all_orders_that_were_due(monkeypatch):
     stall_s, rate = 0.3, 500
-    bench, received = Bench(tmp_path, print, seconds=0.6), []
+    received = []
     let_pass = Generator._pass
 
     async def stand_still_first(generator, seconds):
@@ -237,7 +237,10 @@ async def test_in_an_open_loop_a_standstill_is_charged_to_all_orders_that_were_d
 
     async with serve(answer, "127.0.0.1", 0) as server:
         host, port = server.sockets[0].getsockname()
-        result = await run_load(bench, Load("websocket", 2, rate=rate), [(f"{host}:{port}", "ACME")])
+        generator = Generator(Load("websocket", 2, rate=rate), [(f"{host}:{port}", "ACME")], ())
+        result = await generator.run(seconds=0.6, warm_up_s=0.1)
+        for connection in generator._connections:
+            connection.transport.abort()
     assert len(result.times_s) == pytest.approx(result.elapsed_s * rate, abs=3)
     # Of the orders that fell due while it stood still, the first half waited for more than half of it.
     assert sum(time_s > stall_s / 2 for time_s in result.times_s) >= 0.9 * rate * stall_s / 2
