@@ -42,9 +42,10 @@ settings.register_profile(
 settings.load_profile("raftbook")
 
 # Each worker has ports of its own: what one has chosen and a node does not listen at yet, another would take.
+# They are below those of the programs that tests start, such as the demo.
 MOST_WORKERS = 8
 worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
-local_cluster.LISTENING_PORTS = local_cluster.LISTENING_PORTS[int(worker) % MOST_WORKERS :: MOST_WORKERS]
+local_cluster.LISTENING_PORTS = range(10_000, 20_000)[int(worker) % MOST_WORKERS :: MOST_WORKERS]
 
 prepare_histories()
 

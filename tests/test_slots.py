@@ -20,14 +20,15 @@ ONE_OF_A_KIND = {
     "ExchangeDecimals",  # as is this;
     "_EveryTagRefused",  # one in a process;
     "_Months",  # as is this;
+    "OrderTypeRow",  # one for each type of order;
     "_InPieces",  # one while a snapshot is read.
 }
 
 
 def classes_of(package: str) -> dict[str, type]:
     folder = importlib.import_module(f"{raftbook.__name__}.{package}")
-    inner = pkgutil.iter_modules(getattr(folder, "__path__", ()))  # The intake is a module.
-    modules = [folder, *(importlib.import_module(f"{folder.__name__}.{found.name}") for found in inner)]
+    inner = pkgutil.walk_packages(getattr(folder, "__path__", ()), f"{folder.__name__}.")  # The intake is a module.
+    modules = [folder, *(importlib.import_module(found.name) for found in inner)]
     return {
         name: found
         for module in modules

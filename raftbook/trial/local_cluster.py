@@ -14,12 +14,13 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-import random
+import secrets
 import signal
 import socket
 import subprocess
 import sys
 import time
+from collections import deque
 from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, Self, TypeAlias, TypeVar
@@ -47,6 +48,8 @@ LONGEST_ROUND_S: Final = 3.0
 LOG_TAIL_LINES: Final = 12
 LISTENING_PORTS: Final = range(20_000, 32_000)
 """Below those that systems choose for outgoing connections: from 32768 on Linux, from 49152 elsewhere."""
+_latest_ports: Final[deque[int]] = deque(maxlen=256)
+"""Those that this process has chosen last. Their nodes may not listen yet."""
 FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
 """The cluster is new, so its founders need not listen for an older one."""
 
@@ -82,15 +85,16 @@ def free_ports(count: int, *, besides: Collection[int] = ()) -> list[int]:
     ports: list[int] = []
     while len(ports) < count:
         with socket.socket() as probe:
-            port = random.choice(LISTENING_PORTS)  # noqa: S311 (no secret)
+            port = secrets.choice(LISTENING_PORTS)  # A caller may have seeded `random`.
             try:
                 probe.bind(("127.0.0.1", port))
             except OSError as error:
                 if error.errno != errno.EADDRINUSE:
                     raise
                 continue
-        if port not in ports and port not in besides:
+        if port not in ports and port not in besides and port not in _latest_ports:
             ports.append(port)
+    _latest_ports.extend(ports)
     return ports
 
 
