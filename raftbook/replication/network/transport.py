@@ -18,8 +18,8 @@ that was dialled by mistake disturbs nothing.
 
 While a cluster's nodes are those of its configuration, nobody else is let in. Where the log names them, two nodes may
 have different parts of it, and so different names and addresses. Then every node of the cluster is let in, and the
-other one of a pair dials as well when it has waited for a while. A node without a log cannot know which of the two is
-the case, so it lets in every node that has one.
+other one of a pair dials as well when it has waited for a while. If two connections cross, the one that the smaller id
+dialled stays. A node without a log cannot know which of the two is the case, so it lets in every node that has one.
 
 | bound | at the bound |
 |---|---|
@@ -711,8 +711,12 @@ class TcpPeerTransport:
     def connection_established(self, connection: PeerConnection, hello: Hello) -> None:
         peer = hello.node_id
         self._strangers.pop(connection, None)
-        earlier = self._established.pop(peer, None)
+        earlier = self._established.get(peer)
+        if earlier is not None and self._loses_crossing(connection, earlier):
+            connection.close("both nodes connected at the same time, and the other connection stays")
+            return
         if earlier is not None:
+            del self._established[peer]
             earlier.close("a newer connection replaced it")
             self._on_disconnected(peer)
         self._established[peer] = connection
@@ -723,6 +727,19 @@ class TcpPeerTransport:
             "peer_connected", peer=peer, start=hello.start, fresh=hello.fresh, dialled=bool(connection.dialled)
         )
         self._on_connected(peer, hello)
+
+    def _loses_crossing(self, newer: PeerConnection, earlier: PeerConnection) -> bool:
+        """Two nodes that dial each other at once may see the connections in different orders. Both must keep the same."""
+        assert newer.hello is not None
+        assert earlier.hello is not None
+        is_smaller = self._node_id < newer.peer
+        return (
+            not earlier.closed
+            and newer.hello.start == earlier.hello.start
+            and newer.established_at_s - earlier.established_at_s < self._limits.handshake_timeout_s
+            and (earlier.dialled is not None) == is_smaller
+            and (newer.dialled is not None) != is_smaller
+        )
 
     def connection_ended(self, connection: PeerConnection) -> None:
         """Once for every connection that was opened; `close_reason` says why."""

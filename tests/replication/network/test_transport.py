@@ -793,6 +793,27 @@ async def test_nodes_that_dial_each_other_at_once_end_with_one_connection(start_
         assert n1.count("connected") > count
 
 
+@pytest.mark.parametrize("is_smaller_first", [True, False])
+async def test_of_two_connections_that_cross_both_ends_keep_the_one_that_the_smaller_id_dialled(
+    start_node, is_smaller_first
+) -> None:
+    """If each end kept the one that it saw last, they could close both."""
+    accepted: asyncio.Queue[Stranger] = asyncio.Queue()
+    async with await asyncio.start_server(lambda *ends: accepted.put_nowait(Stranger(*ends)), HOST, 0) as server:
+        limits = TransportLimits(handshake_timeout_s=600, idle_timeout_s=600)
+        n1 = await start_node("n1", {}, limits=limits)
+        n1.transport.set_peers({"n2": ((HOST, server.sockets[0].getsockname()[1]),)})
+        of_n1, of_n2 = await accepted.get(), await Stranger.connect(n1)
+        first, second = (of_n1, of_n2) if is_smaller_first else (of_n2, of_n1)
+        await first.shake_hands(node_id="n2")
+        await until(lambda: n1.transport.connected)
+        await second.shake_hands(node_id="n2")
+        await of_n2.expect_end()
+        assert n1.transport.send("n2", TermNotice(4))
+        assert await of_n1.next_message() == TermNotice(4)
+        of_n1.writer.close()
+
+
 async def test_nodes_that_nobody_knows_are_let_in_up_to_a_limit(start_node) -> None:
     n2 = await start_node("n2", {}, limits=TransportLimits(max_unknown_nodes=1))
     n2.transport.set_peers({"n1": (NOWHERE,)})
