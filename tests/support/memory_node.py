@@ -207,6 +207,11 @@ class MemoryNode(NodeService):
         for peer in self.cluster_nodes.keys() - {self.node_id}:
             self._member.received(peer, WallClock(self.cluster_nodes.wall_clock_ns()))
 
+    @property
+    def state(self) -> StateMachine:
+        """A test may also read it from another thread. There it must not wake the node, which needs the loop."""
+        return self._member.state if asyncio._get_running_loop() is None else super().state
+
     # Commands.
 
     def execute(self, *commands: Command) -> None:
