@@ -33,6 +33,8 @@ COMPILED: Final = (
     "raftbook/intake.py",
     "raftbook/history/selection.py",
     # An order's way in and its report's way out.
+    "raftbook/binary_format",
+    "raftbook/doors/v1/stream/binary.py",
     "raftbook/json_format/commands.py",
     "raftbook/json_format/fields.py",
     "raftbook/json_format/form_reader.py",

@@ -139,6 +139,7 @@ nav:
       - reference/commands.md
       - reference/http.md
       - reference/websocket.md
+      - reference/binary.md
       - reference/configuration.md
       - reference/python-client.md
       - reference/errors.md

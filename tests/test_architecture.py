@@ -34,9 +34,10 @@ PURE = {
     "raftbook.intake": (),
     "raftbook.market_data": ("sortedcontainers",),
     "raftbook.json_format": ("librt", "msgspec", "mypy_extensions"),
+    "raftbook.binary_format": ("librt", "mypy_extensions"),
     "raftbook.order_files": ("msgspec", "python_calamine", "xlrd"),
     "raftbook.state_machine": ("librt",),
-    "raftbook.feed": (),
+    "raftbook.feed": ("msgspec",),
     "raftbook.security.signing": ("cryptography",),
     "raftbook.sharding.shard_map": ("msgspec",),
 }

@@ -16,6 +16,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+import binary_reference
 import client_reference
 import command_reference
 import configuration_reference
@@ -32,6 +33,9 @@ if TYPE_CHECKING:
 PROJECT_FOLDER: Final = Path(__file__).resolve().parents[2]
 
 GENERATORS: Final[Mapping[str, Callable[[], str]]] = {
+    "binary-commands": binary_reference.render_commands,
+    "binary-events": binary_reference.render_events,
+    "binary-words": binary_reference.render_words,
     "client": client_reference.render,
     "commands": command_reference.render,
     "configuration": configuration_reference.render,

@@ -21,10 +21,12 @@ from raftbook.client.arguments import (
 )
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.client.local_book import LiveBook
+from raftbook.client.order_lines import OrderLines
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING, Session
 from raftbook.client.submitting import Delivery, Submitting, with_not_after
 from raftbook.client.tables import BookTable, Table, documents_of
+from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange, read_anywhere
@@ -76,7 +78,7 @@ class RaftbookClient:
     - `timeout_s` limits the wait for each answer, in addition to the time that the request itself asks for.
     - `ca_file` holds the cluster's CA certificate, for https URLs. The default is the system's list of CAs.
     - `certificate_file` and `key_file` hold the client's own certificate, if the nodes require one.
-    - `encoding` is the format of WebSocket messages: "json" or "cbor".
+    - `encoding` is the format of WebSocket messages: "json" or "cbor". With "json", compiled sessions use binary.
     - `transport` replaces the network for HTTP requests, for example with `httpx.ASGITransport(app)` in tests.
 
     Raises ConfigError if a parameter is not valid; its subclass CertificateError is about certificate files, and
@@ -103,6 +105,7 @@ class RaftbookClient:
         self._encoding = encoding
         self._http = HttpExchange(Authenticator(api_key), tls, transport)
         self._http.know(checked_urls)
+        self._lines = OrderLines(self._http) if transport is None else None
 
     async def __aenter__(self) -> Self:
         return self
@@ -113,6 +116,8 @@ class RaftbookClient:
     async def aclose(self) -> None:
         """Closes all connections, feeds and sessions."""
         await self._http.aclose()
+        if self._lines is not None:
+            await self._lines.close()
 
     @property
     def log_index(self) -> int:
@@ -170,6 +175,8 @@ class RaftbookClient:
         `command` is a mapping such as `{"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price":
         "100.25", "quantity": "5"}`. A new order without a `client_order_id` gets a random one. Raises the errors of
         `submit_many`.
+
+        Orders, cancels and replaces that follow each other within 10 seconds go over a WebSocket, in binary.
         """
         (report,) = await self.submit_many([command], wait_s=wait_s)
         return report
@@ -195,7 +202,7 @@ class RaftbookClient:
         await self._learn_cluster()
         now_ns = self.log_time_now
         delivery = Delivery([with_not_after(as_document(command), now_ns) for command in commands])
-        return await self._submitting().deliver(delivery, wait_s=wait_s)
+        return await Submitting(self._http, self._nodes, self._timeout_s, self._lines).deliver(delivery, wait_s=wait_s)
 
     async def submit_once(
         self, commands: Sequence[CommandLike], *, wait_s: float = 0.0, busy_timeout_s: float | None = None
@@ -214,7 +221,8 @@ class RaftbookClient:
         await self._learn_cluster()
         documents = [as_document(command) for command in commands]
         patience_s = self._timeout_s if busy_timeout_s is None else busy_timeout_s
-        return await self._submitting().send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
+        submitting = Submitting(self._http, self._nodes, self._timeout_s)
+        return await submitting.send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
 
     async def collect(self, origin: str, first_sequence: int, count: int, *, wait_s: float = 0.0) -> list[Report]:
         """Returns the reports of `count` consecutive submissions. Waits up to `wait_s` for pending ones.
@@ -600,10 +608,11 @@ class RaftbookClient:
         Up to `max_outstanding` commands may wait for an answer at once. `cancel_on_disconnect` is an account: whenever
         the connection ends, its node cancels all orders of this account.
         """
-        return Session(self._streams(), max_outstanding=max_outstanding, cancel_on_disconnect=cancel_on_disconnect)
+        streams = self._streams(wants_binary=self._encoding == "json" and binary.IS_COMPILED)
+        return Session(streams, max_outstanding=max_outstanding, cancel_on_disconnect=cancel_on_disconnect)
 
-    def _streams(self) -> Streams:
-        return Streams(self._http, self._nodes, self._encoding, self._learn_cluster)
+    def _streams(self, *, wants_binary: bool = False) -> Streams:
+        return Streams(self._http, self._nodes, self._encoding, self._learn_cluster, wants_binary=wants_binary)
 
     # ---------------------------------------------------------------- one request
 
@@ -627,9 +636,6 @@ class RaftbookClient:
     async def _learn_cluster(self) -> None:
         if not self._nodes.are_known:
             await self.cluster()
-
-    def _submitting(self) -> Submitting:
-        return Submitting(self._http, self._nodes, self._timeout_s)
 
 
 def _text(number: int | None) -> str | None:

@@ -53,11 +53,11 @@ class _Command:
         self.timer: asyncio.TimerHandle | None = None
         self.was_sent = False
 
-    def request(self, left_s: float) -> dict[str, object]:
-        """The message to send. The node gets less time if the command may be sent to another one."""
+    def request(self, left_s: float) -> tuple[int, float, Mapping[str, object]]:
+        """For `send_commands`. The node gets less time if the command may be sent to another one."""
         document = self.delivery.documents[0]
         longest_s = ATTEMPT_WAIT_S if may_be_repeated(document) else MAX_WAIT_S
-        return {**document, "request_id": self.number, "wait_s": round(min(longest_s, max(0.0, left_s)), 3)}
+        return self.number, min(longest_s, max(0.0, left_s)), document
 
 
 class Session:
@@ -240,10 +240,12 @@ class Session:
         clock = asyncio.get_running_loop().time
         while not self._is_leaving:
             while self._unsent and not self._is_leaving:
-                command = self._unsent.popleft()
-                if not command.future.done():
+                now = clock()
+                together = [command for command in self._unsent if not command.future.done()]
+                self._unsent.clear()
+                for command in together:
                     command.was_sent = True
-                    await connection.send(command.request(command.deadline - clock()))
+                await connection.send_commands([command.request(command.deadline - now) for command in together])
             self._has_work.clear()
             if not self._unsent and not self._is_leaving:
                 await self._has_work.wait()

@@ -1,4 +1,4 @@
-"""Submits commands over HTTP until each has a definite answer, and decides which ones may be sent again.
+"""Submits commands until each has a definite answer, and decides which ones may be sent again.
 
 If a node fails while it handles a command, nobody knows whether the command was taken. What the client then does:
 
@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Final, cast
 import msgspec
 
 from raftbook.client.arguments import named_order_ids
+from raftbook.client.order_lines import OrderLines
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import Answer, unexpected_answer
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
@@ -63,8 +64,11 @@ def encoded(commands: object) -> bytes:
 
 
 class Submitting:
-    def __init__(self, http: HttpExchange, nodes: Nodes, timeout_s: float) -> None:
+    """A single order goes over one of the `lines` if possible. All else goes over HTTP."""
+
+    def __init__(self, http: HttpExchange, nodes: Nodes, timeout_s: float, lines: OrderLines | None = None) -> None:
         self._http = http
+        self._lines = lines
         self._nodes = nodes
         self._timeout_s = timeout_s
 
@@ -175,15 +179,18 @@ class Submitting:
         answer_s: float,
     ) -> list[Report]:
         """Raises LostAnswerError also for an answer that leaves open whether the commands were taken."""
-        content = encoded(documents)
-        parameters = {"wait_s": f"{wait_s:.3f}"} if wait_s > 0 else {"wait": "pending"}
         try:
+            if self._lines is not None and len(documents) == 1:
+                report = await self._lines.submit(url, documents[0], wait_s, wait_s + answer_s)
+                if report is not None:
+                    self._nodes.heard(report["log_index"] or 0)
+                    return [report]
             answer = await self._http.request(
                 url,
                 "POST",
                 "/v1/commands",
-                parameters,
-                content,
+                {"wait_s": f"{wait_s:.3f}"} if wait_s > 0 else {"wait": "pending"},
+                encoded(documents),
                 timeout_s=wait_s + answer_s,
                 busy_timeout_s=busy_timeout_s,
             )

@@ -6,9 +6,10 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from raftbook.binary_format.orders import EncodedOrder, Submission
 from raftbook.errors import ProblemError
 from raftbook.security.rate_limits import RequestLimit
-from raftbook.vocabulary.commands import OF_TRADERS, AddNode, Command
+from raftbook.vocabulary.commands import OF_TRADERS, AddNode
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
@@ -132,11 +133,11 @@ class Caller:
             return (account,)
         return None if self.record is None or self.sees_all else self.record.accounts
 
-    def check_command(self, command: Command) -> None:
+    def check_command(self, command: Submission) -> None:
         """Checks that the caller may submit `command`."""
         if self.rules.current is None:
             return
-        if isinstance(command, OF_TRADERS):
+        if isinstance(command, EncodedOrder) or isinstance(command, OF_TRADERS):  # noqa: SIM101 (compiled, the first is quick)
             self.check_role(Role.TRADE)
             self.check_account(command.account)
         else:
@@ -159,7 +160,7 @@ class JoiningCaller(Caller):
     def check_current(self) -> None:
         self._check_unspent()
 
-    def check_command(self, command: Command) -> None:
+    def check_command(self, command: Submission) -> None:
         self.check_current()  # Its node may have been removed while the body arrived.
         if not isinstance(command, AddNode) or command.is_voter or command.invitation != self._invitation:
             raise _forbidden("this token is for one new node without a vote")

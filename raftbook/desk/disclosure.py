@@ -7,7 +7,7 @@ A caller with a key for some accounts gets the events of these accounts, and wha
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, final
+from typing import Final, final
 
 from librt.strings import BytesWriter
 from msgspec import Raw
@@ -32,29 +32,33 @@ class ReportWriter:
     """Writes reports as one caller may see them. They must be its own (`is_own`). JSON stays as it is."""
 
     def __init__(self, instruments: Mapping[str, Instrument], caller: Caller) -> None:
-        self._instruments = instruments
+        self.instruments = instruments
         self._caller = caller
         self._sees_all = caller.sees_all
         self._out = BytesWriter()
 
+    def shown(self, execution: Execution) -> Execution:
+        """The execution without what the caller may not see."""
+        # If a command about an order has only one event, that event is about this order.
+        if self._sees_all or (execution.event_count == 1 and execution.order_at != NONE):
+            return execution
+        is_own = self._caller.is_for
+        events = [without_others(event, is_own) for event in _visible(execution, self._caller)]
+        return execution.replaced(events=tuple(events))
+
     def write(self, out: BytesWriter, report: Report | Json) -> None:
         """The report as JSON text, at the end of `out`."""
         execution = report.execution if isinstance(report, Report) else None
-        if execution is None or self._may_have_secrets(execution):
+        if execution is None:
             out.write(dumps(self.json(report)))
         else:
-            write_report(out, execution, self._instruments)
+            write_report(out, self.shown(execution), self.instruments)
 
     def json(self, report: Report | Json) -> Json:
         if not isinstance(report, Report):
             return report
-        execution = report.execution
-        if execution is None or not self._may_have_secrets(execution):
-            return report_to_json(report.origin, report.sequence, execution, self._instruments)
-        execution = execution.replaced(events=_visible(execution, self._caller))
-        json: dict[str, Any] = report_to_json(report.origin, report.sequence, execution, self._instruments)
-        json["events"] = [without_others(event, self._caller.is_for) for event in json["events"]]
-        return json
+        execution = None if report.execution is None else self.shown(report.execution)
+        return report_to_json(report.origin, report.sequence, execution, self.instruments)
 
     def document(self, report: Report | Json) -> Json | Raw:
         """The report in an HTTP answer. The events of a long one are Items."""
@@ -66,16 +70,12 @@ class ReportWriter:
             self.write(self._out, report)
             return _Raw(self._out.getvalue())
         # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
-        json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self._instruments)
+        json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self.instruments)
         json["events"] = Items(_visible(execution, self._caller), self._event_json)
         return json
 
     def _event_json(self, event: Event) -> Json:
-        return without_others(event_to_json(event, self._instruments), self._caller.is_for)
-
-    def _may_have_secrets(self, execution: Execution) -> bool:
-        """If a command about an order has only one event, that event is about this order."""
-        return not self._sees_all and (execution.event_count != 1 or execution.order_at == NONE)
+        return event_to_json(without_others(event, self._caller.is_for), self.instruments)
 
 
 def is_own(execution: Execution, caller: Caller) -> bool:

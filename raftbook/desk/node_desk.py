@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 from raftbook.desk.caller import Caller, Rules
 from raftbook.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
@@ -17,6 +17,7 @@ from raftbook.desk.feeds.staleness import StaleNotices
 from raftbook.desk.keys import Keys
 from raftbook.desk.mass_cancels import cancel_before
 from raftbook.desk.reads import Reads
+from raftbook.desk.report_warnings import ReportWarnings
 from raftbook.desk.request import Request, random_client_order_id
 from raftbook.errors import BusyError, InvalidCommandError, RaftbookError
 from raftbook.feed import Channel, MarketChannel
@@ -137,6 +138,11 @@ class NodeVisit(Visit):
 
     def writer(self) -> ReportWriter:
         return self._desk.writer(self.caller)
+
+    def warnings(self, rejected: Sequence[Request], /) -> Mapping[Request, str]:
+        warnings = ReportWarnings(self._desk.reads, self.caller, [request.command for request in rejected])
+        found = warnings.of([cast("Report", request.report) for request in rejected])
+        return {rejected[place]: warning for place, warning in found.items()}
 
     def _enter(self, requests: Sequence[Request]) -> None:
         self._entry.enter(requests)

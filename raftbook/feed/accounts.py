@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
 
 from raftbook.json_format import Json, event_to_json
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewOrder, ReplaceOrder
@@ -27,6 +30,10 @@ from raftbook.vocabulary.events import (
     TransferEvent,
 )
 from raftbook.vocabulary.records import Instrument
+
+_Event = TypeVar("_Event", bound=Event)
+_MAKER: Final = dict.fromkeys(("maker_account", "maker_client_order_id", "maker_fee"))
+_TAKER: Final = dict.fromkeys(("taker_account", "taker_client_order_id", "taker_fee"))
 
 
 def accounts_of(event: Event) -> tuple[str, ...]:
@@ -52,14 +59,14 @@ def is_public(event: Event) -> bool:
     return isinstance(event, Trade | InstrumentEvent | AuctionEvent | Ticked | LevelEvent | NodeEvent | AssetEvent)
 
 
-def without_others(event: Json, is_own: Callable[[str], bool]) -> Json:
-    """The event. A trade loses the account, client order id and fee of each side that is another's."""
-    if event["event"] == "trade":
-        for side in ("maker", "taker"):
-            if not is_own(str(event[f"{side}_account"])):
-                del event[f"{side}_account"]
-                del event[f"{side}_client_order_id"]
-                event.pop(f"{side}_fee", None)
+def without_others(event: _Event, is_own: Callable[[str], bool]) -> _Event:
+    """The event. In a trade, the account, client order id and fee of each side that is another's become None.
+
+    JSON leaves such fields out.
+    """
+    if isinstance(event, Trade):
+        hidden = {**({} if is_own(event.maker_account) else _MAKER), **({} if is_own(event.taker_account) else _TAKER)}
+        return replace(event, **hidden)
     return event
 
 
@@ -102,4 +109,4 @@ def concerns_symbol(event: Event, symbol: str) -> bool:
 
 def account_event_to_json(event: Event, account: str, instruments: Mapping[str, Instrument]) -> Json:
     """The event as `account` may see it."""
-    return without_others(event_to_json(event, instruments), lambda owner: owner == account)
+    return event_to_json(without_others(event, lambda owner: owner == account), instruments)

@@ -20,6 +20,7 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from raftbook.binary_format.orders import EncodedOrder, Submission
 from raftbook.errors import (
     BusyError,
     LogConflictError,
@@ -65,6 +66,7 @@ from raftbook.replication.sequencer import Sequencer, SequencerLimits
 from raftbook.replication.storage.storage_space import DEFAULT_MARGIN_BYTES, StorageFigures
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary.cbor import encode_item
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import (
     OF_TRADERS,
@@ -295,12 +297,18 @@ class Member:
         """
         return self.submit_encoded(self.encoded(commands))
 
-    def encoded(self, commands: Sequence[Command]) -> list[tuple[str, bytes]]:
+    def encoded(self, commands: Sequence[Submission]) -> list[tuple[str, bytes]]:
         """(account, raw command) each, for `submit_encoded`: whoever has very many encodes them by and by."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
         is_newest = self.state.exchange.feature_level == NEWEST_LEVEL
+        not_after_bytes = encode_item(not_after)
         encoded = []
         for command in commands:
+            if isinstance(command, EncodedOrder):
+                if not is_newest:
+                    self._check_enabled(command.decoded())
+                encoded.append((command.account, command.encoded(not_after_bytes)))
+                continue
             # The operators' commands take no account's share of the intake.
             account = command.account if isinstance(command, OF_TRADERS) else ""
             if not (account and is_newest):

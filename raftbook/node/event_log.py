@@ -9,11 +9,12 @@ from typing import Final
 
 from structlog import get_logger
 
+from raftbook.binary_format.orders import EncodedOrder, Submission
 from raftbook.errors import RaftbookError
 from raftbook.json_format.asset_units import largest_total, warning_of_asset
 from raftbook.member.member import CONFIGURATION_ORIGIN
 from raftbook.replication.raft_node import RaftNode
-from raftbook.vocabulary.commands import AddAsset, Command
+from raftbook.vocabulary.commands import AddAsset
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.types import NO_ORIGIN
@@ -134,14 +135,15 @@ _is_wanted = logging.getLogger(__name__).isEnabledFor
 # for the level.
 
 
-def log_taken(origin: str, first_sequence: int, commands: Sequence[Command]) -> None:
+def log_taken(origin: str, first_sequence: int, commands: Sequence[Submission]) -> None:
     """The line also has the id of the request."""
     if _is_wanted(logging.DEBUG):
         for sequence, command in enumerate(commands, first_sequence):
-            _log.debug("submission taken", submission=f"{origin}/{sequence}", command=type(command).__name__)
+            kind = type(command.decoded() if isinstance(command, EncodedOrder) else command)
+            _log.debug("submission taken", submission=f"{origin}/{sequence}", command=kind.__name__)
 
 
-def log_refused(commands: Sequence[Command], error: RaftbookError) -> None:
+def log_refused(commands: Sequence[Submission], error: RaftbookError) -> None:
     """Before they got names, so they have only that of their request."""
     if _is_wanted(logging.DEBUG):
         _log.debug("submissions refused", count=len(commands), code=error.code, error=str(error))

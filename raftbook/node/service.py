@@ -23,6 +23,7 @@ from prometheus_client.core import Metric
 from structlog import get_logger
 
 from raftbook import __version__
+from raftbook.binary_format.orders import Submission
 from raftbook.config.cluster import Config
 from raftbook.errors import (
     BusyError,
@@ -402,7 +403,7 @@ class NodeService:
             self._measurements.submit_to_report_s.observe(took_s, len(reports))
         return reports
 
-    def enter(self, commands: Sequence[Command], on_reports: Callable[[Sequence[Report]], None]) -> int:
+    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
         """As `submit`, for those who wait for many: returns the sequence of the first, and `on_reports` is called
         later, with the reports of those that are executed at a time; see `Publisher.listen`.
         """
@@ -422,7 +423,7 @@ class NodeService:
         """Nobody waits any more for the reports of the `enter` that returned this sequence."""
         self._publisher.stop_listening(self._member.origin, first_sequence)
 
-    def _take(self, commands: Sequence[Command], encoded: Sequence[tuple[str, bytes]]) -> int:
+    def _take(self, commands: Sequence[Submission], encoded: Sequence[tuple[str, bytes]]) -> int:
         try:
             first_sequence = self._member.submit_encoded(encoded)
         except RaftbookError as error:

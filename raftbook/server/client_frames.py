@@ -1,6 +1,6 @@
 """Where a client's WebSocket frames begin and end (RFC 6455, section 5.2), and the plain ones among them. Pure.
 
-A busy client's read holds dozens of small text frames, and the library's parser, a coroutine that serves every kind of
+A busy client's read holds dozens of small frames, and the library's parser, a coroutine that serves every kind of
 frame in every state, takes longer for one than the node takes to read the order in it. What is plain is read here;
 whether a frame is right is the library's to judge, and it gets every frame that is not plain.
 """
@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 
 from websockets.frames import apply_mask  # type: ignore[attr-defined]  # The one in C, where there is one.
 
-PLAIN: Final = 0x81
-"""The first byte of a text frame that is a whole message."""
-
+# The first byte of a frame that is a whole message.
+_TEXT: Final = 0x81
+_BINARY: Final = 0x82
 _MASKED: Final = 0x80
 _LENGTH_OF_16_BITS: Final = 126
 _LENGTH_OF_64_BITS: Final = 127
@@ -23,21 +23,23 @@ _is_ascii: Final = bytes.isascii
 
 
 class PlainFrames(NamedTuple):
-    """The payloads of consecutive frames, in ASCII, and where each frame ends."""
+    """The payloads of consecutive frames of one kind, and where each frame ends."""
 
     payloads: list[bytes]
     ends: list[int]
+    is_text: bool
 
 
 def read_plain_frames(data: bytes, at: int) -> PlainFrames:
-    """The frames from `at` on that are plain: whole, masked, final text of less than 64 KiB, and ASCII.
+    """The frames from `at` on that are plain: whole, masked, final, less than 64 KiB, and binary or ASCII.
 
-    It ends before the first that is not. O(bytes read).
+    It ends before the first that is not, or that is of the other kind. O(bytes read).
     """
     payloads: list[bytes] = []
     ends: list[int] = []
     size = len(data)
-    while at + 2 + _MASK_BYTES <= size and data[at] == PLAIN:
+    kind = _BINARY if at < size and data[at] == _BINARY else _TEXT
+    while at + 2 + _MASK_BYTES <= size and data[at] == kind:
         length = data[at + 1] - _MASKED
         mask = at + 2
         if length == _LENGTH_OF_16_BITS:
@@ -50,11 +52,11 @@ def read_plain_frames(data: bytes, at: int) -> PlainFrames:
         if at > size:
             break
         payload = _unmasked(data[begin:at], data[mask:begin])
-        if not _is_ascii(payload):  # It may not be UTF-8.
+        if kind == _TEXT and not _is_ascii(payload):  # It may not be UTF-8.
             break
         payloads.append(payload)
         ends.append(at)
-    return PlainFrames(payloads, ends)
+    return PlainFrames(payloads, ends, kind == _TEXT)
 
 
 def frame_bytes(data: bytes, at: int) -> int | None:

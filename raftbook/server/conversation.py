@@ -5,7 +5,7 @@ A handshake is an HTTP request like all others, so it passes the same checks. A 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from http import HTTPStatus
 from typing import Final, Protocol
 
@@ -71,10 +71,11 @@ def is_handshake(scope: Scope) -> bool:
 class Upgrade(Response):
     """Accepts a handshake. The server calls `begin` once it has answered it."""
 
-    def __init__(self, begin: Begin) -> None:
-        super().__init__(status_code=HTTPStatus.SWITCHING_PROTOCOLS)
+    def __init__(self, begin: Begin, headers: Mapping[str, str] | None = None) -> None:
+        super().__init__(status_code=HTTPStatus.SWITCHING_PROTOCOLS, headers=headers)
         self._begin = begin
 
     async def __call__(self, scope: Scope, _: Receive, send: Send) -> None:
         assert is_handshake(scope)
-        await send({"type": "http.response.start", "status": self.status_code, "headers": [], "begin": self._begin})
+        start = {"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers}
+        await send({**start, "begin": self._begin})

@@ -200,7 +200,7 @@ class NodeWebSocketProtocol(ClientConnection):
     def _take_frames(self, data: bytes) -> int:
         """Takes the frames that are whole, as long as the door listens. Returns how many bytes they have.
 
-        Plain text frames go straight to the door. The library gets all others, one by one: its parser would be most of
+        Plain frames go straight to the door. The library gets all others, one by one: its parser would be most of
         what an order costs here.
         """
         at = 0
@@ -208,7 +208,7 @@ class NodeWebSocketProtocol(ClientConnection):
             if self._is_waiting and not data[at] & _CONTROL_BIT:
                 break
             if self._is_open and not self._fragments and (plain := read_plain_frames(data, at)).payloads:
-                at = plain.ends[self._hand_over(plain.payloads, is_text=True) - 1]
+                at = plain.ends[self._hand_over(plain.payloads, is_text=plain.is_text) - 1]
                 continue
             size = frame_bytes(data, at)
             if size is None or (at + size > len(data) and size <= MAX_WHOLE_FRAME_BYTES):

@@ -228,13 +228,15 @@ class CborReader:
         return -1 - self.head(NEGATIVE) if NEGATIVE <= first < BYTES else self.head(UNSIGNED)
 
     def text_bytes(self) -> bytes:
-        size = self.head(TEXT)
-        at = self.at
-        end = at + size
-        if end > len(self.raw):
-            raise IndexError("the text is cut short")
-        self.at = end
-        return self.raw[at:end]
+        return self.take(self.head(TEXT))
+
+    def take(self, size: i64) -> bytes:
+        """The next bytes, such as those after the head of a string."""
+        start = self.at
+        if size > len(self.raw) - start:
+            raise IndexError("it is cut short")
+        self.at = start + size
+        return self.raw[start : self.at]
 
     def simple(self) -> i64:
         """The byte of a simple value: NULL, FALSE or TRUE."""
@@ -265,7 +267,7 @@ def _read_item(reader: CborReader, depth: int) -> object:
     if kind == 0:
         return reader.head(UNSIGNED)
     if kind == 2:
-        return _take(reader, reader.head(BYTES))
+        return reader.take(reader.head(BYTES))
     if kind == 4:
         if depth == 0:
             raise ValueError("it is nested too deeply")
@@ -276,16 +278,8 @@ def _read_item(reader: CborReader, depth: int) -> object:
             items.append(_read_item(reader, depth - 1))
         return items
     if kind == 3:
-        return _take(reader, reader.head(TEXT)).decode()
+        return reader.text_bytes().decode()
     if kind != 7:
         raise ValueError("no message has a negative number, a map or a tag")
     value = reader.simple()
     return None if value == NULL else value == TRUE
-
-
-def _take(reader: CborReader, size: i64) -> bytes:
-    start = reader.at
-    if size > len(reader.raw) - start:
-        raise ValueError("it is cut short")
-    reader.at = start + size
-    return reader.raw[start : reader.at]

@@ -110,6 +110,14 @@ def array_head(length: i64) -> bytes:
     return out.getvalue()
 
 
+def without_array_head(raw: bytes) -> tuple[int, bytes]:
+    """The length of an array, and the bytes of its items."""
+    if raw[0] < _ARRAY_16:
+        return raw[0] - SHORT_ARRAY, raw[1:]
+    end = 3 if raw[0] == _ARRAY_16 else 5
+    return int.from_bytes(raw[1:end], "big"), raw[end:]
+
+
 _LEAST_FIELDS: Final = [field_counts(kind, 2)[-1] for kind in COMMAND_CLASSES]
 """How many fields of a refused command an event has at least, by type number. Only the fields that a command got the
 second time or later are left out if they are not set. So the digests of older logs stay the same.

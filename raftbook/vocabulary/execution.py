@@ -246,32 +246,37 @@ class Execution:
     def events(self) -> tuple[Event, ...]:
         """O(events) the first time."""
         if self._events is None:
-            assert self.result is not None
-            self._events = decode_events(self.result.events[self.first : self.end], self.event_count)
+            self._events = decode_events(self.event_bytes(), self.event_count)
         return self._events
 
     @property
     def order(self) -> OrderState | None:
         if self._order is None and self.order_at != NONE:
-            assert self.result is not None
-            raw, at = self.result.events, self.order_at
-            if at <= APART:
-                raw, at = self.result.orders, APART - at
-            self._order = decode_order(raw[at : end_of_record(raw, at)])
+            self._order = decode_order(self.order_bytes())
         return self._order
+
+    def event_bytes(self) -> bytes:
+        """The events, one after the other, of an execution that has them as bytes."""
+        assert self.result is not None
+        return self.result.events[self.first : self.end]
+
+    def order_bytes(self) -> bytes:
+        """The same for the order. Empty without one."""
+        assert self.result is not None
+        raw, at = self.result.events, self.order_at
+        if at <= APART:
+            raw, at = self.result.orders, APART - at
+        return b"" if at == NONE else raw[at : end_of_record(raw, at)]
 
     def as_bytes(self) -> Execution:
         """The same execution with its events as bytes. O(events) if they are objects."""
         if self.result is not None:
             return self
-        execution = self.replaced()
-        result = execution.result = EntryResult(self.log_index, self.timestamp)
-        result.events = b"".join([encode_event(event) for event in self.events])
-        execution.end = len(result.events)
-        if self.order is not None:
-            result.orders = encode_plain(self.order)
-            execution.order_at = APART
-        return execution
+        order = b"" if self.order is None else encode_plain(self.order)
+        events = b"".join([encode_event(event) for event in self.events])
+        return execution_of_bytes(
+            self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, order, events, self.event_count
+        )
 
     def replaced(self, **changes: Any) -> Execution:
         """A copy with other values in the named fields."""
@@ -293,6 +298,19 @@ class Execution:
 
     def _values(self) -> tuple[object, ...]:
         return self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, self.order, self.events
+
+
+def execution_of_bytes(
+    origin: str, sequence: i64, log_index: i64, timestamp: i64, accepted: bool, order: bytes, events: bytes, count: i64
+) -> Execution:
+    """From what `order_bytes` and `event_bytes` return, and the number of events."""
+    execution = Execution(origin, sequence, log_index, timestamp, accepted, None, None)
+    result = execution.result = EntryResult(log_index, timestamp)
+    result.events, result.orders = events, order
+    execution.end, execution.event_count = len(events), count
+    if order:
+        execution.order_at = APART
+    return execution
 
 
 @final

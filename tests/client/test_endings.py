@@ -41,6 +41,10 @@ class Connection:
         self.sent.append(document)
         self.has_sent.set()
 
+    async def send_commands(self, commands):
+        for request_id, _, document in commands:
+            await self.send({**document, "request_id": request_id})
+
     async def receive(self):
         message = await self.incoming.get()
         if isinstance(message, Exception):

@@ -5,10 +5,16 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
+import cbor2
 import httpx
 from websockets.exceptions import ConnectionClosed
 
+from raftbook.binary_format import SUBPROTOCOL
+from raftbook.client.transport.binary import AnswerReader
+from raftbook.desk.request import random_client_order_id
+from raftbook.json_format import command_from_fields
 from raftbook.security.signing import STREAM_TARGET
+from raftbook.vocabulary import encode_command
 from tests.binance.signing import Trader
 from tests.binance.ws_client import WsClient
 from tests.support.api_keys import KeyAuth, headers_for
@@ -84,6 +90,7 @@ class HttpBatch(Http):
 
 class Stream:
     ENCODING = "json"
+    SUBPROTOCOLS = None
 
     def __init__(self, client, wait_s: float) -> None:
         self._client, self._wait_s = client, wait_s
@@ -92,22 +99,39 @@ class Stream:
     @asynccontextmanager
     async def open(cls, url: str, service, key: ApiKey, wait_s: float):
         headers = headers_for(key, service.origin, httpx.Request("GET", f"{url}{STREAM_TARGET}"))
-        async with open_stream(url, additional_headers=headers) as client:
+        async with open_stream(url, additional_headers=headers, subprotocols=cls.SUBPROTOCOLS) as client:
             yield cls(client, wait_s)
 
     async def buy(self) -> str:
         try:
-            answer = await self._client.ask("new", encoding=self.ENCODING, **ORDER, wait_s=self._wait_s)
+            answer = await self._ask("new", ORDER, self._wait_s)
         except ConnectionClosed as closed:
             return {4001: NOT_ALLOWED}[closed.rcvd.code]
         return _outcome(answer.get("error") or answer["report"])
 
     async def cancel_all(self) -> int:
-        return _canceled((await self._client.ask("cancel_all", encoding=self.ENCODING, account="alice"))["report"])
+        return _canceled((await self._ask("cancel_all", {"account": "alice"}, 6))["report"])
+
+    async def _ask(self, op: str, fields: dict, wait_s: float) -> dict:
+        return await self._client.ask(op, encoding=self.ENCODING, **fields, wait_s=wait_s)
 
 
 class CborStream(Stream):
     ENCODING = "cbor"
+
+
+class BinaryStream(Stream):
+    SUBPROTOCOLS = (SUBPROTOCOL,)
+
+    def __init__(self, client, wait_s: float) -> None:
+        super().__init__(client, wait_s)
+        self._reader = AnswerReader()
+
+    async def _ask(self, op: str, fields: dict, wait_s: float) -> dict:
+        command = command_from_fields(op, fields, generate_client_order_id=random_client_order_id)
+        await self._client.connection.send(cbor2.dumps([[1, round(1000 * wait_s), encode_command(command)]]))
+        (answer,) = self._reader.read(await self._client.connection.recv())
+        return answer
 
 
 class BinanceHttp:
@@ -144,4 +168,4 @@ class BinanceWebSocket(BinanceHttp):
         return len(await self._client.done("openOrders.cancelAll", **self._client.signed(symbol="SPOT")))
 
 
-DOORS = (Http, HttpBatch, Stream, CborStream, BinanceHttp, BinanceWebSocket)
+DOORS = (Http, HttpBatch, Stream, CborStream, BinaryStream, BinanceHttp, BinanceWebSocket)

@@ -15,21 +15,21 @@ pytestmark = pytest.mark.xdist_group("owners")
 
 @pytest.fixture(scope="module")
 def events():
-    """(event, its JSON)"""
+    """(event, the instruments of its exchange)"""
     found = []
     for log in logs():
         machine = state_machine(log.closed_orders_kept)
         for index, raw in enumerate(log.raw_entries, 1):
             applied = events_of(machine.apply(index, raw))
-            found += [(event, event_to_json(event, machine.exchange.instruments)) for event in applied]
+            found += [(event, machine.exchange.instruments) for event in applied]
     assert {event.kind for event, _ in found} == set(EventKind)
     return found
 
 
 def test_a_public_event_names_no_trader(events):
-    for event, json in events:
+    for event, instruments in events:
         if is_public(event):
-            shown = without_others(dict(json), lambda _account: False)
+            shown = event_to_json(without_others(event, lambda _account: False), instruments)
             assert {name for name in shown if name.endswith(("account", "client_order_id"))} <= {"fee_account"}, shown
 
 

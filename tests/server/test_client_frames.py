@@ -6,7 +6,7 @@ import asyncio
 from itertools import pairwise
 from typing import NamedTuple
 
-from hypothesis import example, given, settings
+from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 from websockets.frames import Frame, Opcode
 from websockets.protocol import SEND_EOF, State
@@ -47,6 +47,7 @@ odd = st.sampled_from(
     [
         frame(Opcode.TEXT, "ä".encode()),
         frame(Opcode.BINARY, b"{}"),
+        frame(Opcode.BINARY, b"\xff" * 200),
         frame(Opcode.PING, b"1234"),
         frame(Opcode.PONG, b"1234"),
         FRAGMENT,
@@ -233,6 +234,7 @@ def test_what_came_before_the_end_and_waits_is_read_for_the_close_frame_of_the_c
 
 @given(st.lists(plain, max_size=8), odd | wrong, st.integers(0, 200))
 def test_plain_frames_are_read_up_to_the_first_that_is_not(frames, other, cut):
+    assume(frames or other[0] != 0x82)  # Binary frames are plain too, but not together with text.
     data = b"".join(frames)
     read = read_plain_frames(b"any" + data + other[:cut], 3)
     assert [3 + len(b"".join(frames[: count + 1])) for count in range(len(frames))] == read.ends

@@ -137,6 +137,12 @@ class ClusterClock:
         if told.isascii() and told.isdigit() and len(told) <= _MOST_DIGITS:
             self._ahead_ns = int(told) - time.clock_gettime_ns(_STEADY)
 
+    def executed(self, sent_at_ns: int, log_time_ns: int) -> None:
+        """A command was sent at `sent_at_ns` by this clock, and executed at `log_time_ns`, which was later."""
+        if self._ahead_ns is not None and sent_at_ns > log_time_ns:
+            self._ahead_ns = min(self._ahead_ns, log_time_ns - time.clock_gettime_ns(_STEADY))
+        self.has_passed(log_time_ns)
+
     def has_passed(self, log_time_ns: int) -> None:
         """Moves the time forward to that of a log entry."""
         if log_time_ns > self.now_ns():

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias, cast
 from urllib.parse import urlsplit
 
 import cbor2
 import msgspec
 
+from raftbook.binary_format import SUBPROTOCOL
+from raftbook.binary_format.requests import encode_request, messages_of
 from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
+from raftbook.client.transport.binary import AnswerReader, order_bytes, speaks_binary
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
@@ -20,7 +24,7 @@ from raftbook.security.signing import STREAM_TARGET
 if TYPE_CHECKING:
     from websockets.asyncio.client import ClientConnection
     from websockets.exceptions import ConnectionClosed
-    from websockets.typing import Data
+    from websockets.typing import Data, Subprotocol
 
 
 Encoding: TypeAlias = Literal["json", "cbor"]
@@ -45,35 +49,78 @@ class StreamEndedError(RaftbookError):
 
 
 class StreamConnection:
+    """With `is_binary`, orders go in binary, and all other messages in JSON."""
+
     def __init__(self, url: str, websocket: ClientConnection, encoding: Encoding, http: HttpExchange) -> None:
         from websockets.exceptions import ConnectionClosed  # noqa: PLC0415 (HTTP requests do not need it)
 
+        assert websocket.response is not None, "the handshake is done"
         self.url = url
+        self.is_binary = speaks_binary(websocket.response.headers)
         self._http = http
         http.streams.add(self)
         self._websocket = websocket
         self._encoding = encoding
         self._closed_error = ConnectionClosed
+        self._binary = AnswerReader()
+        self._unread: deque[dict[str, object]] = deque()
+
+    @property
+    def is_open(self) -> bool:
+        return self._websocket.state.name == "OPEN"
 
     async def send(self, document: Mapping[str, object]) -> None:
         """Sends one message. Raises StreamEndedError; the message may have arrived even then."""
-        frame = _encoded(document, self._encoding)
+        await self._send(_encoded(document, self._encoding), is_text=self._encoding == "json")
+
+    async def send_commands(self, commands: Iterable[tuple[int, float, Mapping[str, object]]]) -> None:
+        """Sends them in order. Each has its request id, and how long the node waits for it. Raises like `send`."""
+        orders: list[tuple[int, float, bytes]] = []
+        for request_id, wait_s, document in commands:
+            order = order_bytes(document) if self.is_binary else None
+            if order is not None:
+                orders.append((request_id, wait_s, order))
+                continue
+            if orders:
+                await self.send_orders(orders)
+                orders = []
+            await self.send({**document, "request_id": request_id, "wait_s": round(wait_s, 3)})
+        await self.send_orders(orders)
+
+    async def send_orders(self, orders: Iterable[tuple[int, float, bytes]]) -> None:
+        """Like `send_commands`, for orders in the bytes of the log."""
+        requests = [encode_request(request_id, round(1000 * wait_s), order) for request_id, wait_s, order in orders]
+        for message in messages_of(requests):
+            await self._send(message, is_text=False)
+
+    async def _send(self, frame: bytes, *, is_text: bool) -> None:
         try:
-            await self._websocket.send(frame, text=self._encoding == "json")
+            await self._websocket.send(frame, text=is_text)
         except self._closed_error as error:
             raise self._ended(error) from error
 
     async def receive(self) -> dict[str, object]:
         """The next message. Raises StreamEndedError, or ProblemError if it is not from a raftbook node."""
-        try:
-            frame = await self._websocket.recv()
-        except self._closed_error as error:
-            raise self._ended(error) from error
-        return _decoded(self.url, frame)
+        while not self._unread:
+            try:
+                frame = await self._websocket.recv()
+            except self._closed_error as error:
+                raise self._ended(error) from error
+            if isinstance(frame, str) or not self.is_binary:
+                return _decoded(self.url, frame)
+            try:
+                self._unread += self._binary.read(frame)
+            except ValueError as error:
+                raise unexpected_answer(self.url, 101) from error
+        return self._unread.popleft()
 
     async def close(self) -> None:
         self._http.streams.discard(self)
         await self._websocket.close()
+
+    def abort(self) -> None:
+        """Ends the connection without waiting for the node."""
+        self._websocket.transport.abort()
 
     def _ended(self, error: ConnectionClosed) -> StreamEndedError:
         received = error.rcvd
@@ -87,12 +134,19 @@ class Streams:
     """Opens connections to the first of `nodes` that accepts one. `learn` adds all nodes of the cluster to them."""
 
     def __init__(
-        self, http: HttpExchange, nodes: Nodes, encoding: Encoding, learn: Callable[[], Awaitable[None]]
+        self,
+        http: HttpExchange,
+        nodes: Nodes,
+        encoding: Encoding,
+        learn: Callable[[], Awaitable[None]],
+        *,
+        wants_binary: bool = False,
     ) -> None:
         self.http = http
         self.nodes = nodes
         self._encoding = encoding
         self._learn = learn
+        self._wants_binary = wants_binary
 
     def check_command(self, document: Mapping[str, object]) -> None:
         """Raises InvalidCommandError if a value cannot be encoded. O(size of the document)."""
@@ -107,12 +161,12 @@ class Streams:
 
         If none does, raises one error that covers all of them. Raises StreamEndedError if the client is closed.
         """
-        self._check_open()
+        _check_open(self.http)
         await self._learn()
         failures: list[RaftbookError] = []
         for url in self.nodes.round():
             try:
-                return await self._open_at(url)
+                return await open_connection(self.http, url, self._encoding, wants_binary=self._wants_binary)
             except (UnreachableError, ProblemError) as error:
                 if not another_may_serve(error):
                     raise
@@ -120,46 +174,48 @@ class Streams:
             self.nodes.move_on(url)
         raise failure_of_all(failures)
 
-    async def _open_at(self, url: str) -> StreamConnection:
-        from websockets import exceptions as errors  # noqa: PLC0415 (as above)
 
-        try:
-            return await self._shake_hands(url)
-        except errors.InvalidStatus as error:
-            if error.response.status_code == 401 and self.http.authenticator.refused(url, error.response.headers):
-                return await self._open_at(url)
-            raise refusal(url, error.response.status_code, bytes(error.response.body or b"")) from error
-        except LostAnswerError as error:
-            raise unreachable({url: str(error)}) from error
-        except (OSError, errors.InvalidHandshake, EOFError, errors.ConnectionClosed) as error:
-            raise unreachable({url: reason_of(error, self.http.tls if is_https(url) else None)}) from error
+async def open_connection(
+    http: HttpExchange, url: str, encoding: Encoding, *, wants_binary: bool, pings: bool = True
+) -> StreamConnection:
+    """Raises UnreachableError or ProblemError, and StreamEndedError if the client is closed."""
+    from websockets import exceptions as errors  # noqa: PLC0415 (as above)
+    from websockets.asyncio.client import connect  # noqa: PLC0415 (as above)
 
-    async def _shake_hands(self, url: str) -> StreamConnection:
-        from websockets.asyncio.client import connect  # noqa: PLC0415 (as above)
-
-        target = urlsplit(url).path + STREAM_TARGET
+    tls = http.tls if is_https(url) else None
+    try:
         websocket = await connect(
             f"ws{url.removeprefix('http')}{STREAM_TARGET}",
-            additional_headers=await self.http.stream_headers(url, target),
-            ssl=self.http.tls if is_https(url) else None,
+            additional_headers=await http.stream_headers(url, urlsplit(url).path + STREAM_TARGET),
+            subprotocols=[cast("Subprotocol", SUBPROTOCOL)] if wants_binary else None,
+            ssl=tls,
             compression=None,
             proxy=None,  # Ignore the environment's proxy settings.
             open_timeout=OPEN_TIMEOUT_S,
             close_timeout=CLOSE_TIMEOUT_S,
-            ping_interval=PING_INTERVAL_S,
+            ping_interval=PING_INTERVAL_S if pings else None,
             ping_timeout=PING_INTERVAL_S,
             max_size=MAX_MESSAGE_BYTES,
         )
-        if self.http.is_closed:  # Closed during the handshake.
-            await websocket.close()
-        self._check_open()
-        if websocket.response is not None:
-            self.http.pin_cluster(websocket.response.headers)
-        return StreamConnection(url, websocket, self._encoding, self.http)
+    except errors.InvalidStatus as error:
+        if error.response.status_code == 401 and http.authenticator.refused(url, error.response.headers):
+            return await open_connection(http, url, encoding, wants_binary=wants_binary, pings=pings)
+        raise refusal(url, error.response.status_code, bytes(error.response.body or b"")) from error
+    except LostAnswerError as error:
+        raise unreachable({url: str(error)}) from error
+    except (OSError, errors.InvalidHandshake, EOFError, errors.ConnectionClosed) as error:
+        raise unreachable({url: reason_of(error, tls)}) from error
+    if http.is_closed:  # Closed during the handshake.
+        await websocket.close()
+    _check_open(http)
+    if websocket.response is not None:
+        http.pin_cluster(websocket.response.headers)
+    return StreamConnection(url, websocket, encoding, http)
 
-    def _check_open(self) -> None:
-        if self.http.is_closed:
-            raise StreamEndedError("this client is closed")
+
+def _check_open(http: HttpExchange) -> None:
+    if http.is_closed:
+        raise StreamEndedError("this client is closed")
 
 
 def _encoded(document: Mapping[str, object], encoding: Encoding) -> bytes:

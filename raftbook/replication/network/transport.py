@@ -729,7 +729,7 @@ class TcpPeerTransport:
         self._on_connected(peer, hello)
 
     def _loses_crossing(self, newer: PeerConnection, earlier: PeerConnection) -> bool:
-        """Two nodes that dial each other at once may see the connections in different orders. Both must keep the same."""
+        """Two nodes that dial each other at once must keep the same connection, whichever each saw last."""
         assert newer.hello is not None
         assert earlier.hello is not None
         is_smaller = self._node_id < newer.peer

@@ -38,11 +38,15 @@ class Encoding(Enum):
         """The message as one whole frame."""
         if self is Encoding.JSON:
             return text_frame(dumps(message))
-        return _frame(_FINAL_BINARY, cbor2.dumps(message))
+        return binary_frame(cbor2.dumps(message))
 
 
 def text_frame(payload: bytes) -> bytes:
     return _frame(_FINAL_TEXT, payload)
+
+
+def binary_frame(payload: bytes) -> bytes:
+    return _frame(_FINAL_BINARY, payload)
 
 
 def begin_text_frame(out: BytesWriter) -> None:

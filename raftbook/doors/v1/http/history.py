@@ -178,4 +178,4 @@ def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:
     if caller.sees_all:
         return Raw(event_text(item, instruments))
     trade = decode_trade(item)
-    return without_others(trade_to_json(trade, instruments[trade.symbol]), caller.is_for)
+    return trade_to_json(without_others(trade, caller.is_for), instruments[trade.symbol])

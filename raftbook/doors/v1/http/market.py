@@ -127,7 +127,7 @@ class MarketHandlers(Handlers):
             return Answer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
         trades = self._reads.state.recent_trades(symbol, first, query["limit"])
         return Answer(
-            Items(trades, lambda trade: without_others(trade_to_json(trade, instrument), caller.is_for)), log_index
+            Items(trades, lambda trade: trade_to_json(without_others(trade, caller.is_for), instrument)), log_index
         )
 
     @read_endpoint("/v1/instruments", list[documents.Instrument], tag=_TAG)

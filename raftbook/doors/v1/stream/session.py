@@ -11,13 +11,16 @@ from starlette.requests import Request as HttpRequest
 from starlette.responses import Response
 from starlette.routing import Route
 
+from raftbook.binary_format import LEVEL_HEADER, SUBPROTOCOL
 from raftbook.desk.caller import NO_KEY, Caller
 from raftbook.desk.desk import NOT_AUTHENTICATED, Client, Desk, SubscriptionOptions
+from raftbook.desk.node_desk import NodeDesk
 from raftbook.desk.request import Request
 from raftbook.doors.callers import caller_of
 from raftbook.doors.session import Session
 from raftbook.doors.v1.reading.proofs import key_in_fields, key_in_headers
 from raftbook.doors.v1.stream.answers import write_answers
+from raftbook.doors.v1.stream.binary import BinaryEntry
 from raftbook.doors.v1.stream.requests import (
     NO_REQUEST_ID,
     Frame,
@@ -34,10 +37,13 @@ from raftbook.json_format import OPERATIONS, Json
 from raftbook.server.conversation import Socket, Upgrade, is_handshake
 from raftbook.server.formats.frames import Encoding
 from raftbook.server.formats.problems import problem_json, problem_of, problem_response, unexpected
+from raftbook.vocabulary.types import NEWEST_LEVEL
 
 PATH: Final = "/v1/stream"
 AUTHENTICATION_S: Final = 10.0
 """How long a client may take to authenticate, if it did not do so in its handshake."""
+_SUBPROTOCOL_HEADER: Final = "Sec-WebSocket-Protocol"
+_BINARY_HEADERS: Final = {_SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NEWEST_LEVEL)}
 
 
 class Stream:
@@ -54,12 +60,17 @@ class Stream:
         caller, keys = caller_of(request.scope), self.desk.keys
         if keys is not None and (record := await key_in_headers(keys, request, self.desk.limits.max_body_bytes)):
             caller.sign_in_connection(record)
-        return Upgrade(partial(_Session, self, caller))
+        offered = ",".join(request.headers.getlist(_SUBPROTOCOL_HEADER)).split(",")
+        is_binary = isinstance(self.desk, NodeDesk) and SUBPROTOCOL in map(str.strip, offered)
+        return Upgrade(partial(_Session, self, caller, is_binary=is_binary), _BINARY_HEADERS if is_binary else None)
 
 
 class _Session(Session):
-    def __init__(self, stream: Stream, caller: Caller, socket: Socket) -> None:
+    """With `is_binary`, binary frames are binary order entry instead of CBOR."""
+
+    def __init__(self, stream: Stream, caller: Caller, socket: Socket, *, is_binary: bool) -> None:
         super().__init__(stream.desk, socket)
+        self._binary = BinaryEntry(self._outlet) if is_binary else None
         self._stream = stream
         self._visit = stream.desk.visit(caller, Client(self._outlet, self._answer_commands, self._tell_stale))
         self._deadline = asyncio.get_running_loop().call_later(AUTHENTICATION_S, _end_without_key, caller, socket)
@@ -74,6 +85,8 @@ class _Session(Session):
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
         """Orders in a row go to the desk together."""
+        if self._binary is not None and not is_text:
+            return self._take_binary(self._binary, messages)
         self._outlet.encoding = encoding = Encoding.JSON if is_text else Encoding.CBOR
         may_be_plain = is_text and self._visit.TAKES_COMMANDS
         taken = 0
@@ -87,6 +100,16 @@ class _Session(Session):
                 taken += 1
             if taken == len(messages) or not self._socket.is_listening:
                 return taken
+
+    def _take_binary(self, binary: BinaryEntry, messages: Sequence[bytes]) -> int:
+        for taken, message in enumerate(messages, 1):
+            if binary.take(message, self._visit):
+                self._malformed_in_a_row = 0
+            else:
+                self._count_malformed()
+            if not self._socket.is_listening:
+                return taken
+        return len(messages)
 
     def _take(self, message: bytes, encoding: Encoding) -> None:
         frame = Frame("", {}, NO_REQUEST_ID, encoding)
@@ -147,7 +170,10 @@ class _Session(Session):
     # What the client is told.
 
     def _answer_commands(self, requests: Sequence[Request]) -> None:
-        write_answers(requests, self._visit.writer(), self._outlet)
+        if self._binary is not None:
+            requests = self._binary.answer(requests, self._visit)
+        if requests:
+            write_answers(requests, self._visit.writer(), self._outlet)
 
     def _answer(self, frame: Frame, answer: Json) -> None:
         if frame.request_id is not NO_REQUEST_ID:

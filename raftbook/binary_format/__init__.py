@@ -1,0 +1,25 @@
+"""Binary order entry: commands in the bytes of the log, and answers with the bytes of the engine's events.
+
+    request   CBOR          [[id, wait_ms, h'command'], …]
+    answers   MessagePack   [[kind, …], …]
+
+docs/reference/binary.md describes the format. A client asks for it in the handshake of /v1/stream.
+"""
+
+from typing import Final
+
+SUBPROTOCOL: Final = "raftbook.binary.1"
+"""The name and the version of the format, in `Sec-WebSocket-Protocol`."""
+LEVEL_HEADER: Final = "Raftbook-Newest-Level"
+"""The newest feature level that the node knows. Only a new level brings new kinds of events, or new fields."""
+
+MAX_COMMANDS: Final = 1_000
+"""In one message."""
+MAX_WAIT_MS: Final = 60_000
+
+# The kinds of answers.
+ACCEPTED: Final = 1
+REJECTED: Final = 2
+PENDING: Final = 3
+ERROR: Final = 4
+INSTRUMENT: Final = 5

@@ -1,0 +1,150 @@
+"""Checks an order in the bytes of the log, so that it can enter the log without becoming an object.
+
+The checks follow from the declared fields (vocabulary/commands.py). They pass only what `decode_command` passes.
+"""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import Final, final
+
+from mypy_extensions import i64, mypyc_attr
+
+from raftbook.vocabulary.cbor import ARRAY, FALSE, HEAD_SIZES, NULL, TEXT, TRUE, UNSIGNED, head_at, size_of_string
+from raftbook.vocabulary.command_bytes import COMMAND_FIELDS, COMMAND_VERSION, decode_command
+from raftbook.vocabulary.commands import (
+    COMMAND_CLASSES,
+    FROZEN_FIELDS,
+    CancelOrder,
+    Command,
+    NewOrder,
+    ReplaceOrder,
+    field_counts,
+)
+from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, TextCheck
+
+ORDER_COMMANDS: Final = (NewOrder, CancelOrder, ReplaceOrder)
+_NUMBER: Final = ARRAY + 2
+_FIELDS_AT: Final = 3
+"""After the head of the array, the version and the type."""
+
+
+@final
+@mypyc_attr(acyclic=True)
+class EncodedOrder:
+    """A valid new order, cancel or replace of `account`."""
+
+    __slots__ = ("_not_after_at", "_raw", "account")
+
+    def __init__(self, raw: bytes, account: str, not_after_at: i64) -> None:
+        self._raw = raw
+        self.account = account
+        self._not_after_at = not_after_at
+
+    def decoded(self) -> Command:
+        return decode_command(self._raw)
+
+    def encoded(self, default_not_after: bytes) -> bytes:
+        """Like `encode_command`. The default is CBOR already."""
+        raw, at = self._raw, self._not_after_at
+        return raw if raw[at] != NULL else raw[:at] + default_not_after + raw[at + 1 :]
+
+
+Submission = Command | EncodedOrder
+"""What a node takes."""
+
+
+@final
+class _FieldCheck:
+    """`alone` says for each byte whether it is a valid value by itself: null, true, false, or the number of a word."""
+
+    __slots__ = ("alone", "highest", "is_amount", "is_whole", "lowest", "text")
+
+    def __init__(self, field: Field) -> None:
+        kind = field.kind
+        alone = [NULL] if field.is_optional else []
+        if isinstance(kind, Flag):
+            alone += [FALSE, TRUE]
+        if isinstance(kind, Word):
+            alone += [int(member) for member in kind.members]
+        self.alone = bytes([byte in alone for byte in range(256)])
+        self.text = TextCheck(kind.pattern) if isinstance(kind, Text) else None
+        self.is_amount = isinstance(kind, Amount)
+        self.is_whole = isinstance(kind, Whole)
+        self.lowest: i64 = kind.lowest if isinstance(kind, (Amount, Whole)) else 0
+        self.highest: i64 = kind.highest if isinstance(kind, Whole) else MAX_INTEGER
+
+    def end(self, raw: bytes, at: i64) -> i64:
+        """Where the value ends that begins at `at`. Raises ValueError or IndexError if it is not valid."""
+        first: i64 = raw[at]
+        if self.alone[first]:
+            return at + 1
+        if self.text is not None:
+            end = at + size_of_string(raw, at, TEXT)
+            if self.text.allows(raw[at + HEAD_SIZES[first] : end]):
+                return end
+        elif self.is_whole:
+            if self.lowest <= head_at(raw, at, UNSIGNED) <= self.highest:
+                return at + HEAD_SIZES[first]
+        elif self.is_amount and first == _NUMBER and head_at(raw, at + 1, UNSIGNED) >= self.lowest:
+            decimals_at: i64 = at + 1 + HEAD_SIZES[raw[at + 1]]
+            if raw[decimals_at] <= MAX_DECIMALS:
+                return decimals_at + 1
+        raise ValueError("not a valid value")
+
+
+@final
+class _Form:
+    """A command with `count` fields. The next shorter form has `shorter`. Sets of fields have one bit for each."""
+
+    __slots__ = ("account", "checks", "later", "names", "not_after")
+
+    def __init__(self, fields: tuple[Field, ...], count: int, shorter: int) -> None:
+        names = [field.name for field in fields]
+        self.checks = [_FieldCheck(field) for field in fields[:count]]
+        self.account = self.checks[names.index("account")]
+        self.not_after = self.checks[names.index("not_after")]
+        self.later: i64 = (1 << count) - (1 << shorter)
+        """One of these fields must be set, or the command has a shorter form."""
+        self.names: i64 = 3 << names.index("order_id") if "order_id" in names else 0
+        """The order id and the client order id, if exactly one of them must be set."""
+
+
+_FORMS: Final = {
+    (ARRAY + 2 + count) << 16 | COMMAND_VERSION << 8 | number: _Form(COMMAND_FIELDS[number], count, shorter)
+    for number in map(COMMAND_CLASSES.index, ORDER_COMMANDS)
+    for shorter, count in pairwise([0, *field_counts(COMMAND_CLASSES[number])])
+    if count < FROZEN_FIELDS
+}
+"""By their first three bytes. Orders with `spend` or a tail have rules between their fields, and are left out."""
+
+
+def read_submission(raw: bytes) -> Submission:
+    """Like `decode_command`, but the usual orders stay encoded. Never raises. O(size)."""
+    try:
+        return _read_order(raw, _FORMS[raw[0] << 16 | raw[1] << 8 | raw[2]])
+    except (LookupError, ValueError):
+        return decode_command(raw)
+
+
+def _read_order(raw: bytes, form: _Form) -> EncodedOrder:
+    at: i64 = _FIELDS_AT
+    not_after_at: i64 = 0
+    bit: i64 = 1
+    given: i64 = 0
+    account = b""
+    for check in form.checks:
+        end = check.end(raw, at)
+        if raw[at] != NULL:
+            given |= bit
+        if check is form.account:
+            account = raw[at + HEAD_SIZES[raw[at]] : end]
+        elif check is form.not_after:
+            not_after_at = at
+        at = end
+        bit <<= 1
+    names = given & form.names
+    if at != len(raw) or given & form.later == 0 or (form.names != 0 and names in (0, form.names)):
+        raise ValueError("not a valid order")
+    return EncodedOrder(raw, account.decode(), not_after_at)

@@ -1,0 +1,112 @@
+"""Turns orders into binary messages, and binary answers into the messages that JSON would have brought. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+from msgspec import Raw, Struct
+
+from raftbook.binary_format import ACCEPTED, ERROR, INSTRUMENT, LEVEL_HEADER, PENDING, REJECTED, SUBPROTOCOL
+from raftbook.errors import InvalidCommandError
+from raftbook.json_format import command_from_json, report_to_json
+from raftbook.vocabulary import command_bytes, encode_command
+from raftbook.vocabulary.event_bytes import NIL, without_array_head
+from raftbook.vocabulary.execution import execution_of_bytes
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+IS_COMPILED: Final = not command_bytes.__file__.endswith(".py")
+"""As plain Python, binary costs a client more than JSON on the same WebSocket."""
+_ORDER_OPERATIONS: Final = ("new", "cancel", "replace")
+_KNOWN_LEVELS: Final = [str(level) for level in range(1, NEWEST_LEVEL + 1)]
+
+
+def speaks_binary(headers: Mapping[str, str]) -> bool:
+    """Whether the node has agreed in its handshake, and sends only events that this release can read."""
+    return headers.get("Sec-WebSocket-Protocol") == SUBPROTOCOL and headers.get(LEVEL_HEADER) in _KNOWN_LEVELS
+
+
+def order_bytes(document: Mapping[str, object]) -> bytes | None:
+    """A new order, cancel or replace in the bytes of the log.
+
+    Returns None for other commands, and for those that only a node can read or explain. They are sent as JSON.
+    """
+    if document.get("op") not in _ORDER_OPERATIONS:
+        return None
+    try:
+        return encode_command(command_from_json(msgspec.json.encode(document)))
+    except (InvalidCommandError, TypeError, ValueError, OverflowError, RecursionError):
+        return None
+
+
+class _Accepted(Struct, array_like=True, tag=ACCEPTED):
+    request_id: int
+    origin: str
+    sequence: int
+    log_index: int
+    timestamp: int
+    order: Raw
+    events: Raw
+    warning: str | None
+
+
+class _Rejected(_Accepted, tag=REJECTED):
+    pass
+
+
+class _Pending(Struct, array_like=True, tag=PENDING):
+    request_id: int
+    origin: str
+    sequence: int
+
+
+class _Error(Struct, array_like=True, tag=ERROR):
+    request_id: int | None
+    problem: dict[str, Any]
+
+
+class _Instrument(Struct, array_like=True, tag=INSTRUMENT):
+    symbol: str
+    price_decimals: int
+    quantity_decimals: int
+    tick_size: int
+    lot_size: int
+
+
+_decode: Final = msgspec.msgpack.Decoder(list[_Accepted | _Rejected | _Pending | _Error | _Instrument]).decode
+
+
+class AnswerReader:
+    """Reads the binary messages of one connection."""
+
+    def __init__(self) -> None:
+        self._instruments: dict[str, Instrument] = {}
+
+    def read(self, message: bytes) -> list[dict[str, object]]:
+        """Raises ValueError if the message is not from a raftbook node."""
+        try:
+            return [found for answer in _decode(message) if (found := self._as_json(answer)) is not None]
+        except (msgspec.DecodeError, LookupError, OverflowError, AssertionError) as error:
+            raise ValueError("not a message with binary answers") from error
+
+    def _as_json(self, answer: _Accepted | _Pending | _Error | _Instrument) -> dict[str, object] | None:
+        if isinstance(answer, _Accepted):
+            order = b"" + answer.order  # `bytes(raw)` takes three times as long.
+            count, events = without_array_head(b"" + answer.events)
+            place = answer.origin, answer.sequence, answer.log_index, answer.timestamp
+            is_accepted = type(answer) is _Accepted
+            execution = execution_of_bytes(*place, is_accepted, b"" if order[0] == NIL else order, events, count)
+            report = report_to_json(answer.origin, answer.sequence, execution, self._instruments)
+            if answer.warning is not None:
+                report["warning"] = answer.warning
+            return {"request_id": answer.request_id, "report": report}
+        if isinstance(answer, _Pending):
+            return {"request_id": answer.request_id, "report": report_to_json(answer.origin, answer.sequence, None, {})}
+        if isinstance(answer, _Instrument):
+            self._instruments[answer.symbol] = Instrument(*msgspec.structs.astuple(answer))
+            return None
+        if answer.request_id is None:
+            return {"type": "error", **answer.problem}
+        return {"request_id": answer.request_id, "error": answer.problem}

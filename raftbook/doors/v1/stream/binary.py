@@ -1,0 +1,116 @@
+"""Binary order entry on one connection (raftbook/binary_format). The label of its commands is their id, an integer."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, final
+
+from raftbook.binary_format import ERROR, INSTRUMENT, PENDING
+from raftbook.binary_format.answers import AnswerWriter
+from raftbook.binary_format.orders import EncodedOrder, read_submission
+from raftbook.binary_format.requests import read_requests
+from raftbook.desk.desk import Visit
+from raftbook.desk.disclosure import ReportWriter
+from raftbook.desk.feeds.outlet import Outlet
+from raftbook.desk.request import SUBMISSION_WAIT_S, Request
+from raftbook.errors import InvalidCommandError, RaftbookError
+from raftbook.server.formats.frames import binary_frame
+from raftbook.server.formats.problems import problem_json, unexpected
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Malformed
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.fields import alternatives
+from raftbook.vocabulary.records import Instrument
+
+_OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRADERS])
+
+
+@final
+class BinaryEntry:
+    """It keeps no reference to the Visit, which refers to the door."""
+
+    def __init__(self, outlet: Outlet) -> None:
+        self._outlet = outlet
+        self._answers = AnswerWriter()
+        self._told_symbols: set[str] = set()
+
+    def take(self, message: bytes, visit: Visit) -> bool:
+        """Enters the valid commands of the message, and refuses the rest. Returns whether all of it was valid."""
+        try:
+            raw_requests = read_requests(message)
+        except InvalidCommandError as error:
+            self._refuse(None, error)
+            self._flush()
+            return False
+        requests: list[Request] = []
+        for raw in raw_requests:
+            command: Any = read_submission(raw.command)
+            if isinstance(command, EncodedOrder) or isinstance(command, OF_TRADERS):  # noqa: SIM101 (compiled, the first is quick)
+                wait_ms: int = raw.wait_ms
+                wait_s = SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000
+                requests.append(Request(command, wait_s, raw.request_id))
+            else:
+                self._refuse(raw.request_id, _not_for_this_door(command))
+        is_valid = len(requests) == len(raw_requests)
+        if not is_valid:
+            self._flush()
+        visit.enter(requests)
+        return is_valid
+
+    def answer(self, requests: Sequence[Request], visit: Visit) -> list[Request]:
+        """Answers those that came in binary. Returns the others."""
+        own: list[Request] = []
+        others: list[Request] = []
+        rejected: list[Request] = []
+        for request in requests:
+            if isinstance(request.label, int):
+                own.append(request)
+                report = request.report
+                if isinstance(report, Report) and report.execution is not None and not report.execution.accepted:
+                    rejected.append(request)
+            else:
+                others.append(request)
+        writer = visit.writer()
+        warnings: Mapping[Request, str] = visit.warnings(rejected) if rejected else {}
+        for request in own:
+            try:
+                self._answer(request, writer, warnings.get(request) if warnings else None)
+            except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
+                self._refuse(request.label, unexpected(error))
+        self._flush()
+        return others
+
+    def _answer(self, request: Request, writer: ReportWriter, warning: str | None) -> None:
+        request_id, report = request.label, request.report
+        assert isinstance(request_id, int)
+        if not isinstance(report, Report):
+            assert request.problem is not None, "an answer is a report or a problem"
+            self._refuse(request_id, request.problem)
+        elif report.execution is None:
+            self._answers.other(PENDING, request_id, report.origin, report.sequence)
+        else:
+            if len(writer.instruments) != len(self._told_symbols):
+                self._tell(writer.instruments)
+            self._answers.report(request_id, writer.shown(report.execution), warning)
+
+    def _tell(self, instruments: Mapping[str, Instrument]) -> None:
+        """Events have prices and quantities in the units of their instrument. These never change."""
+        for symbol, one in instruments.items():
+            if symbol not in self._told_symbols:
+                self._told_symbols.add(symbol)
+                units = (one.price_decimals, one.quantity_decimals, one.tick_size, one.lot_size)
+                self._answers.other(INSTRUMENT, symbol, *units)
+
+    def _refuse(self, request_id: object, error: RaftbookError) -> None:
+        self._answers.other(ERROR, request_id, problem_json(error))
+
+    def _flush(self) -> None:
+        for message in self._answers.take():
+            self._outlet.queue(binary_frame(message))
+        self._outlet.flush()
+
+
+def _not_for_this_door(command: object) -> InvalidCommandError:
+    if isinstance(command, Malformed):
+        return InvalidCommandError(f"the bytes are not a command ({command.detail}); correct them and send them again")
+    return InvalidCommandError(f"a binary command must be {_OPERATIONS}; send other commands as JSON in a text frame")

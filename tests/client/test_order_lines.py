@@ -1,0 +1,155 @@
+"""`submit` sends orders in binary where it can, and its answers and errors are those of HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from raftbook.client import RaftbookClient
+from raftbook.client.order_lines import IDLE_S
+from raftbook.client.transport import binary
+from raftbook.doors.v1.stream import session
+from raftbook.errors import OutcomeUnknownError, ProblemError
+from raftbook.security.signing import format_key
+from raftbook.vocabulary.commands import RevokeKey
+from raftbook.vocabulary.types import NEWEST_LEVEL
+from tests.client.commands import new, numbered
+from tests.support.keyed_venue import ALICE, config_with_keys, venue_of
+from tests.support.server import free_listener, serve
+
+
+@pytest.fixture
+def ways(nodes, monkeypatch):
+    """How each command has come to the node."""
+    ways, take = [], nodes.service._take
+
+    def noted(commands, encoded):
+        ways.extend("binary" if type(command).__name__ == "EncodedOrder" else "json" for command in commands)
+        return take(commands, encoded)
+
+    monkeypatch.setattr(nodes.service, "_take", noted)
+    return ways
+
+
+@pytest.fixture
+async def trader(client, ways):
+    """A client whose line is open, with the orders `first` and `second`."""
+    await client.submit(new("first"))
+    await client.submit(new("second"))
+    assert ways == ["json", "binary"]
+    ways.clear()
+    return client
+
+
+async def test_orders_cancels_and_replaces_go_in_binary(trader, ways, nodes):
+    reports = [
+        await trader.submit(new("a1", side="SELL", quantity=7)),
+        await trader.replace("alice", client_order_id="second", quantity="9"),
+        await trader.cancel("alice", order_id=2),
+    ]
+    assert ways == ["binary"] * 3
+    assert trader.log_index == nodes.service.state.index
+    assert reports == await trader.collect(reports[0]["origin"], reports[0]["origin_sequence"], 3)
+
+
+async def test_what_only_a_node_can_read_goes_over_http(trader, ways):
+    assert (await trader.submit(new("a1", price="abc")))["field"] == "price"
+    assert (await trader.submit(new("a1", price="1,500")))["order"]["price"] == "1500.00"
+    assert (await trader.cancel("alice", order_id=2, symbol="OTHER"))["field"] == "symbol"
+    assert (await trader.cancel_all("alice"))["status"] == "accepted"
+    assert ways == ["json"] * 2
+
+
+async def test_the_refusal_of_a_mistyped_account_has_its_warning(trader, ways):
+    report = await trader.cancel("alcie", order_id=1)
+    assert (ways, report["warning"]) == (["binary"], "the exchange has not seen the account alcie; did you mean alice?")
+
+
+async def test_many_orders_at_once_share_the_line(trader, ways):
+    reports = await asyncio.gather(*map(trader.submit, numbered(50)))
+    assert [report["order"]["client_order_id"] for report in reports] == [f"a{number}" for number in range(50)]
+    assert ways == ["binary"] * 50
+
+
+async def test_a_busy_node_is_asked_again(trader, nodes):
+    nodes.service.busy_answers = 3
+    assert (await trader.submit(new("a1")))["status"] == "accepted"
+
+
+async def test_an_idle_line_is_closed_and_a_new_one_opens_with_the_second_order(trader, ways):
+    await asyncio.sleep(3.5 * IDLE_S)
+    assert not trader._http.streams
+    for order in numbered(2):
+        await trader.submit(order)
+    assert ways == ["json", "binary"]
+
+
+@pytest.mark.parametrize("node", ["an older release", "a newer release", "a proxy without WebSockets"])
+async def test_orders_go_over_http_to(node, client, ways, monkeypatch):
+    if node == "an older release":
+        monkeypatch.setattr(session, "SUBPROTOCOL", "none at all")
+    elif node == "a newer release":
+        monkeypatch.setitem(session._BINARY_HEADERS, "Raftbook-Newest-Level", str(NEWEST_LEVEL + 1))
+    else:
+        monkeypatch.setattr(session, "is_handshake", lambda _: False)
+    assert [(await client.submit(order))["status"] for order in numbered(3)] == ["accepted"] * 3
+    assert ways == ["json"] * 3
+
+
+async def test_a_session_sends_orders_in_binary_and_the_rest_in_json_in_their_order(client, ways, monkeypatch):
+    monkeypatch.setattr(binary, "IS_COMPILED", True)
+    async with client.session() as entry:
+        commands = [*numbered(2), {"op": "cancel_all", "account": "alice"}, new("last")]
+        reports = await asyncio.gather(*map(entry.send, commands))
+    assert ways == ["binary", "binary", "json", "binary"]
+    assert reports[2]["events"][-1]["canceled_count"] == 2
+
+
+async def test_an_order_whose_node_dies_over_it_is_executed_once_and_a_replace_is_not_repeated(trader, ways, nodes):
+    taken = nodes.service.taken
+    nodes.service.stall()
+    ordering = asyncio.create_task(trader.submit(new("a1")))
+    replacing = asyncio.create_task(trader.replace("alice", client_order_id="first", quantity="9"))
+    await nodes.service.has_taken(taken + 2)
+    nodes.kill_first()
+    await nodes.service.has_taken(taken + 3)
+    nodes.service.resume()
+    assert (await ordering)["duplicate"] is True
+    with pytest.raises(OutcomeUnknownError, match="check what they have changed"):
+        await replacing
+    assert ways == ["binary", "binary", "json"]
+
+
+async def test_a_node_that_falls_silent_is_left(trader, nodes):
+    trader._lines._lines[nodes.first]._connection._websocket.transport.pause_reading()
+    assert (await trader.submit(new("a1")))["duplicate"] is True
+    assert trader.url == nodes.second
+
+
+async def test_a_replace_is_not_in_doubt_if_the_node_died_before_it(trader, nodes):
+    await asyncio.sleep(1)
+    nodes.kill_first()
+    assert (await trader.replace("alice", client_order_id="first", quantity="9"))["status"] == "accepted"
+
+
+async def test_without_a_leader_the_outcome_is_unknown_and_the_report_is_pending(trader, nodes):
+    nodes.service.stall()
+    with pytest.raises(OutcomeUnknownError) as caught:
+        await trader.submit(new("a1"), wait_s=0.2)
+    assert caught.value.reports[0]["status"] == "pending"
+
+
+async def test_the_errors_about_a_key_are_those_of_http():
+    listener = free_listener()
+    venue = await venue_of(config_with_keys())
+    async with serve(venue.app, listener) as url, RaftbookClient(url, api_key=format_key(ALICE)) as client:
+        for order in numbered(2):
+            await client.submit(order)
+        assert len(client._http.streams) == 1
+        assert (await client.submit(new("b1", account="bob")))["reason"] == "forbidden"
+        await venue.submit(RevokeKey(ALICE.key_id))
+        await asyncio.sleep(1)
+        with pytest.raises(ProblemError) as caught:
+            await client.submit(new("a9"))
+        assert caught.value.code == "key_revoked"
