@@ -17,11 +17,13 @@ from sortedcontainers import SortedDict
 
 from raftbook.engine import (
     AddInstrument,
+    CancelOrder,
     Command,
     Entry,
     EventKind,
     Exchange,
     Execution,
+    NewOrder,
     Number,
     Run,
     Side,
@@ -33,7 +35,17 @@ from raftbook.state_machine import StateMachine
 from raftbook.trial.local_cluster import PROJECT_FOLDER
 from raftbook.trial.recorded_flow import read_commands
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook_bench.measurement import BATCH, SEED, Bench, Measurement, cancel, limit, market, resting_orders
+from raftbook_bench.measurement import (
+    BATCH,
+    SEED,
+    Bench,
+    BenchmarkFailedError,
+    Measurement,
+    cancel,
+    limit,
+    market,
+    resting_orders,
+)
 
 CHUNK: Final = 100 * BATCH
 """Commands that are made at a time. Few enough to leave the processor's caches to the book."""
@@ -200,6 +212,7 @@ SCENARIOS: Final[dict[str, Callable[[Engine, Bench], Chunks]]] = {
     "cancels": cancels,
     RECORDED: recorded_day,
 }
+PLAIN_CALLS: Final = "plain calls"
 MEMORY: Final = "memory of a resting order"
 
 
@@ -209,6 +222,8 @@ def measure_engine(bench: Bench) -> list[Measurement]:
     for name, scenario in SCENARIOS.items():
         bench.announce(name)
         measured += _measure(name, scenario, bench)
+    bench.announce(PLAIN_CALLS)
+    measured += _measure_plain_calls(bench)
     bench.announce(MEMORY)
     return [*measured, _memory(bench)]
 
@@ -248,6 +263,133 @@ def _memory(bench: Bench) -> Measurement:
     how = "What each resting order adds, with its strings and indexes (tracemalloc)"
     return Measurement(MEMORY, how, {"order_bytes": round((after_bytes - before_bytes) / bench.resting_orders)})
 
+
+# ---------------------------------------------------------------- the engine as a library
+
+Call = tuple[Any, Any, Any, int, int, Any, bool]
+"""Account, name of the order, side (None to cancel), price (0 at the market), quantity, time in force, post-only."""
+Traded = list[tuple[Any, int, int]]
+"""Of each trade: the name of the maker's order, price, quantity."""
+
+
+def _measure_plain_calls(bench: Bench) -> list[Measurement]:
+    """Each round begins with empty books. The libraries take turns, so all meet the same load of the machine."""
+    flow = (command for command in OrderFlow(SEED) if isinstance(command, NewOrder | CancelOrder))
+    calls = [_call_of(command) for command in islice(flow, bench.resting_orders)]
+    kinds: dict[str, type[PlainCalls | MatchingEngine]] = {PLAIN_CALLS: PlainCalls}
+    if bench.against_matching_engine:
+        kinds["plain calls, matching-engine"] = MatchingEngine
+    meters = {name: Meter() for name in kinds}
+    while sum(meter.elapsed_s for meter in meters.values()) < bench.seconds:
+        libraries = {name: kind(calls) for name, kind in kinds.items()}
+        for first in range(0, len(calls), 10 * BATCH):
+            for name, library in libraries.items():
+                meters[name].execute(library.apply, [(0, library.calls[first : first + 10 * BATCH])])
+        own = libraries[PLAIN_CALLS].trades()
+        for name, library in libraries.items():
+            if library.trades() != own:
+                raise BenchmarkFailedError(f"{name}: the trades differ from raftbook's; use version 0.1.1 of it")
+            meters[name].commands += len(calls)
+            meters[name].events[EventKind.TRADE] += len(own)
+    found = {name: meter.figures() for name, meter in meters.items()}
+    for figures in found.values():
+        del figures["refused_percent"]
+    if bench.against_matching_engine:
+        own_s, other_s = (sum(meter.cpu_s) for meter in meters.values())
+        found[PLAIN_CALLS]["speed_to_matching_engine"] = round(other_s / own_s, 3)
+    how = f"{len(calls):,} commands of the mixed flow without its replaces, one call for each. All trades are read"
+    return [Measurement(name, how, figures, "engine", name) for name, figures in found.items()]
+
+
+def _call_of(command: NewOrder | CancelOrder) -> Call:
+    if isinstance(command, CancelOrder):
+        return command.account, command.client_order_id, None, 0, 0, None, False
+    price, quantity = 0 if command.price is None else command.price.mantissa, command.quantity.mantissa
+    return (
+        command.account,
+        command.client_order_id,
+        command.side,
+        price,
+        quantity,
+        command.time_in_force,
+        command.post_only,
+    )
+
+
+class PlainCalls:
+    def __init__(self, calls: Sequence[Call]) -> None:
+        self.calls = calls
+        self._traded: Traded = []
+        self._exchange = Exchange()
+        self._exchange.add_instrument("ACME", price_decimals=2)
+
+    def apply(self, _index: int, calls: Sequence[Call]) -> Sequence[Any]:
+        exchange, traded = self._exchange, self._traded
+        for account, name, side, price, quantity, lasts, post_only in calls:
+            if side is None:
+                exchange.cancel(account, name)
+                continue
+            if price:
+                outcome = exchange.limit(
+                    "ACME", account, name, side, price, quantity, time_in_force=lasts, post_only=post_only
+                )
+            else:
+                outcome = exchange.market("ACME", account, name, side, quantity, time_in_force=lasts)
+            for trade in outcome.trades:
+                traded.append((trade.maker_client_order_id, trade.price, trade.quantity))
+        return ()
+
+    def trades(self) -> Traded:
+        return self._traded
+
+
+def import_matching_engine() -> Any:
+    try:
+        import matching_engine.engine  # type: ignore[import-not-found,unused-ignore]
+    except ImportError as error:
+        detail = "matching-engine is not installed; with Python 3.12 or later, run: pip install matching-engine==0.1.1"
+        raise BenchmarkFailedError(detail) from error
+    return matching_engine
+
+
+class MatchingEngine:
+    """The package `matching-engine`. It names accounts and orders by numbers, which it gets before it is timed."""
+
+    def __init__(self, calls: Sequence[Call]) -> None:
+        self._package = package = import_matching_engine()
+        self._engine = package.engine.MatchingEngine()
+        self._traded: Traded = []
+        self._names = list(dict.fromkeys(name for call in calls for name in call[:2]))
+        numbers = {name: number for number, name in enumerate(self._names)}
+        sides = {side: package.Side(side.label) for side in Side}
+        times = {TimeInForce[time.name]: time for time in package.TimeInForce}
+        self.calls: Sequence[Call] = [
+            (numbers[account], numbers[name], sides.get(side), price, quantity, times.get(lasts), post_only)
+            for account, name, side, price, quantity, lasts, post_only in calls
+        ]
+
+    def apply(self, _index: int, calls: Sequence[Call]) -> Sequence[Any]:
+        package, engine, traded = self._package, self._engine, self._traded
+        new, cancel, sequenced = package.NewOrder, package.CancelOrder, package.SequencedCommand
+        at_limit, at_market, trade = package.OrderType.LIMIT, package.OrderType.MARKET, package.events.Trade
+        no_prevention = package.SelfTradePrevention.NONE
+        for number, (account, name, side, price, quantity, lasts, post_only) in enumerate(calls, engine.last_seq + 1):
+            if side is None:
+                engine.process(sequenced(number, 0, cancel(name, account)))
+                continue
+            order = new(
+                name, account, side, price, quantity, at_limit if price else at_market, lasts, post_only, no_prevention
+            )
+            for event in engine.process(sequenced(number, 0, order)):
+                if type(event) is trade:
+                    traded.append((event.maker_order_id, event.price, event.qty))
+        return ()
+
+    def trades(self) -> Traded:
+        return [(self._names[maker], price, quantity) for maker, price, quantity in self._traded]
+
+
+# ---------------------------------------------------------------- a bare book
 
 ANY_PRICE: Final = 1 << 40
 

@@ -51,6 +51,7 @@ class Bench(NamedTuple):
     interval_ms: int | None = None
     observers: int = 0
     trades: int = 1_000_000
+    against_matching_engine: bool = False
 
     @property
     def warm_up_s(self) -> float:

@@ -20,7 +20,7 @@ from raftbook_bench.shards import TURNS, WAYS, measure_shards
 
 def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]) -> int:
     steps = {
-        "engine": bench.runs * (len(SCENARIOS) + 1),
+        "engine": bench.runs * (len(SCENARIOS) + 2),
         "--adversarial": len(GROWING) + len(FLAT),
         "--doubling": len(SHAPES) * len(book_sizes(bench)),
         "--pauses": len(PAUSE_STEPS),

@@ -16,7 +16,7 @@ from raftbook.errors import ConfigError
 app = typer.Typer()
 
 SUBJECTS: Final = ["engine", "cluster", "recovery", "feed", "shards", "neighbours", "binance", "history", "all"]
-OPPONENTS: Final = ["stock", "etcd"]
+OPPONENTS: Final = ["stock", "etcd", "matching-engine"]
 
 
 @app.command()
@@ -33,7 +33,10 @@ def bench(
     ),
     quick: bool = options.flag("--quick", "Only check that it works: one second for each step."),
     against: list[str] | None = options.choice(
-        "--against", OPPONENTS, "With cluster: also measure the original PySyncObj (stock), or etcd. Can be repeated."
+        "--against",
+        OPPONENTS,
+        "With cluster: also measure the original PySyncObj (stock), or etcd. "
+        "With engine: the package matching-engine. Can be repeated.",
     ),
     adversarial: bool = options.flag("--adversarial", "With engine: measure attacks on it instead."),
     doubling: bool = options.flag("--doubling", "With engine: measure it as the book grows instead."),
@@ -66,10 +69,13 @@ def bench(
     Every figure comes with how it was measured.
     """
     of_engine = {"--adversarial": adversarial, "--doubling": doubling, "--pauses": pauses}
-    of_cluster = {"--against": against, "--scenario": scenarios, "--rate": rates, "--observers": observers}
+    clusters = [name for name in against or [] if name != "matching-engine"]
+    against_engine = "matching-engine" in (against or [])
+    of_cluster = {"--against": clusters, "--scenario": scenarios, "--rate": rates, "--observers": observers}
     of_feed = {"--subscribers": subscribers, "--orders-per-second": orders_per_s, "--interval-ms": interval_ms}
     belongs_to: list[tuple[dict[str, Any], list[str]]] = [
         (of_engine, ["engine"]),
+        ({"--against matching-engine": against_engine}, ["engine", "all"]),
         (of_cluster, ["cluster", "all"]),
         (of_feed, ["feed", "all"]),
         ({"--trades": trades}, ["history", "all"]),
@@ -86,17 +92,22 @@ def bench(
 
     from cli.display import bench_report as report
     from raftbook_bench.cluster import choose_scenarios
+    from raftbook_bench.engine import import_matching_engine
     from raftbook_bench.measurement import QUICK, Bench, describe_machine, encoded_histogram
     from raftbook_bench.run import count_steps, measure
 
     instead = [name for name, is_wanted in of_engine.items() if is_wanted]
     subjects = SUBJECTS[:-1] if subject == "all" else instead or [subject]
     try:
-        chosen = choose_scenarios(against or [], scenarios or [], rates or []) if "cluster" in subjects else []
+        chosen = choose_scenarios(clusters, scenarios or [], rates or []) if "cluster" in subjects else []
     except ConfigError as error:
         raise WrongUsageError(str(error)) from error
     if chosen:
         encoded_histogram([1.0])  # Fails before anything is measured if HdrHistogram is missing.
+    if against_engine:
+        if instead:
+            raise WrongUsageError(f"--against matching-engine does not go with {instead[0]}; leave one of them out")
+        import_matching_engine()
     if plot is not None:
         report.check_picture(plot)
     sizes = {
@@ -109,6 +120,7 @@ def bench(
         "interval_ms": interval_ms,
         "observers": observers,
         "trades": trades,
+        "against_matching_engine": against_engine,
     }
     given: dict[str, Any] = {name: value for name, value in sizes.items() if value is not None}
     with tempfile.TemporaryDirectory(prefix="raftbook-bench-", dir=data_dir, ignore_cleanup_errors=True) as folder:

@@ -8,6 +8,7 @@ the same state and the same events, on any machine and in any year. Time is the 
 Each file imports only files that stand below it:
 
     exchange.py                 executes an entry: expiries, commands, indications; and reads the state
+    plain_calls.py              checks the arguments of `limit` and the like, and makes them the current command
     snapshot.py                 the state as plain values, and back
     invariants.py               what always holds, as a check of the whole state
     trading_status.py           instruments, their fees and status, the end of an auction
@@ -27,6 +28,7 @@ Each file imports only files that stand below it:
 
     state/state.py              what the exchange knows: books, accounts, funds, keys, nodes, refusals
     state/event_writer.py       stamps and collects the events
+    state/outcome.py            what a plain call led to
     state/request.py            a command about an order, read where it stands in the log
     state/registry.py           every order that is known, by its id, and the live ones by account
     state/closed_orders.py      orders that have ended, and how long they are known
@@ -52,7 +54,10 @@ docs/engine.md shows how to use it as a library.
 
 from __future__ import annotations
 
+from typing import Final
+
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.outcome import Outcome
 from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
@@ -118,7 +123,12 @@ from raftbook.vocabulary.types import (
     TransferType,
 )
 
+BUY: Final = Side.BUY
+SELL: Final = Side.SELL
+
 __all__ = [
+    "BUY",
+    "SELL",
     "AccountEvent",
     "AccountRecord",
     "AccountStatus",
@@ -157,6 +167,7 @@ __all__ = [
     "OrderState",
     "OrderStatus",
     "OrderType",
+    "Outcome",
     "Peg",
     "PromoteNode",
     "RaiseLevel",

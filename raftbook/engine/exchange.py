@@ -4,6 +4,8 @@
 pure function of the log: two exchanges that have applied the same entries are equal. The only entry on which it raises
 is one that raises the feature level beyond what this release knows. An AssertionError is a bug, and halts the node.
 
+A program that uses the engine as a library can also make plain calls, such as `limit`. Each is an entry of one command.
+
 Orders expire before the first command of the entry is executed. The indications of auctions come last: all commands of
 an entry have the same log time, so an auction has one indication for it.
 """
@@ -23,6 +25,7 @@ from raftbook.engine.funds import add_asset, set_credit, transfer
 from raftbook.engine.invariants import check_state
 from raftbook.engine.nodes import add_node, promote_node, remove_node
 from raftbook.engine.order_commands import cancel_all, cancel_order, end_order, new_order, replace_order
+from raftbook.engine.plain_calls import Name, instrument_command, integer, set_cancel, set_new_order, set_replace
 from raftbook.engine.snapshot import restore_into, take_snapshot
 from raftbook.engine.state.order import Order
 from raftbook.engine.state.state import State
@@ -37,7 +40,10 @@ from raftbook.vocabulary.codes import (
     EXPIRED,
     INDICATIVE_CHANGED,
     LEVEL_RAISED,
+    LIMIT,
+    MARKET,
     NEW_ORDER,
+    NONE,
     REPLACE_ORDER,
     TRANSFER_REJECTED,
 )
@@ -49,6 +55,7 @@ from raftbook.vocabulary.commands import (
     AddNode,
     CancelAfter,
     CancelAll,
+    Command,
     CreateKey,
     Deposit,
     Malformed,
@@ -76,6 +83,7 @@ from raftbook.vocabulary.types import (
     NO_ORIGIN,
     OrderStatus,
     Reason,
+    TimeInForce,
 )
 
 if TYPE_CHECKING:
@@ -83,13 +91,16 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
-    from raftbook.vocabulary.commands import Command, Entry
+    from raftbook.engine.state.outcome import Outcome
+    from raftbook.vocabulary.commands import Entry
     from raftbook.vocabulary.events import Indication, OrderState
     from raftbook.vocabulary.records import AssetRecord, BalanceRecord
     from raftbook.vocabulary.snapshot_rows import PlainValue
     from raftbook.vocabulary.types import Side, TradingStatus
 
 _LIVE: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
+_GTC: Final = TimeInForce.GTC
+_IOC: Final = TimeInForce.IOC
 
 
 def _order_id(order: Order | bytes) -> int:
@@ -158,7 +169,97 @@ class Exchange(State):
         assert 1 <= feature_level <= NEWEST_LEVEL, f"this release knows the feature levels 1 to {NEWEST_LEVEL}"
         super().__init__(closed_orders_kept, most_keys, feature_level)
 
-    # What changes the state.
+    # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. An argument
+    # that no node would take raises TypeError or ValueError, and nothing changes. A refusal is an outcome.
+
+    def add_instrument(
+        self,
+        symbol: Name,
+        *,
+        price_decimals: SupportsIndex = 0,
+        quantity_decimals: SupportsIndex = 0,
+        tick_size: SupportsIndex = 1,
+        lot_size: SupportsIndex = 1,
+    ) -> Outcome:
+        """List an instrument. For one with limits, assets or fees, `submit` an AddInstrument."""
+        return self.submit(instrument_command(symbol, price_decimals, quantity_decimals, tick_size, lot_size))
+
+    def limit(
+        self,
+        symbol: Name,
+        account: Name,
+        client_order_id: Name,
+        side: Side | SupportsIndex,
+        price: SupportsIndex,
+        quantity: SupportsIndex,
+        *,
+        time_in_force: TimeInForce | SupportsIndex = _GTC,
+        post_only: object = False,
+    ) -> Outcome:
+        """Enter a limit order. With two price decimals, the price 10025 is 100.25."""
+        units = integer("price", price, 1)
+        set_new_order(self, symbol, account, client_order_id, side, LIMIT, time_in_force, units, quantity, post_only)
+        return self._call()
+
+    def market(
+        self,
+        symbol: Name,
+        account: Name,
+        client_order_id: Name,
+        side: Side | SupportsIndex,
+        quantity: SupportsIndex,
+        *,
+        time_in_force: TimeInForce | SupportsIndex = _IOC,
+    ) -> Outcome:
+        """Enter a market order. What cannot trade at once is canceled."""
+        set_new_order(self, symbol, account, client_order_id, side, MARKET, time_in_force, NONE, quantity, False)
+        return self._call()
+
+    def cancel(
+        self, account: Name, client_order_id: Name | None = None, *, order_id: SupportsIndex | None = None
+    ) -> Outcome:
+        """Cancel the account's order that has this client order id, or this order id."""
+        set_cancel(self, account, client_order_id, order_id)
+        return self._call()
+
+    def replace(
+        self,
+        account: Name,
+        client_order_id: Name | None = None,
+        *,
+        order_id: SupportsIndex | None = None,
+        price: SupportsIndex | None = None,
+        quantity: SupportsIndex | None = None,
+    ) -> Outcome:
+        """Change an order. `quantity` includes what has traded. Only a lower quantity keeps its place in the queue."""
+        set_replace(self, account, client_order_id, order_id, price, quantity)
+        return self._call()
+
+    def submit(self, command: Command | object) -> Outcome:
+        """Execute any command, such as a stop order or a Deposit. As in `apply`, a field of a wrong type is refused."""
+        if not isinstance(command, Command):
+            raise TypeError(f"command must be a command, such as a NewOrder, not {ascii(command)[:60]}")
+        self.journal.begin_call(0)
+        return self._end_call(self._execute_object(command))
+
+    def advance_to(self, time: SupportsIndex) -> Outcome:
+        """Set the time, in nanoseconds. It never goes back. The outcome has the events of the orders that expire."""
+        self.journal.begin_call(integer("time", time, self.journal.time))
+        self._expire()
+        return self._end_call(None)
+
+    def _call(self) -> Outcome:
+        """Execute the command whose fields are set. The time stays the same, so nothing expires."""
+        self.journal.begin_call(0)
+        return self._end_call(self._execute(self.request.plain))
+
+    def _end_call(self, order: Order | bytes | None) -> Outcome:
+        if self.journal.auctions:
+            self._indicate()
+        self._drop_idle_accounts()
+        return self.journal.end_call(order)
+
+    # Entries.
 
     def apply(self, log_index: SupportsIndex, entry: Entry) -> list[Execution]:
         """Execute the entry's submissions in order and say what each led to.
@@ -217,18 +318,22 @@ class Exchange(State):
         return self._conclude()
 
     def _begin(self, log_index: i64, timestamp: i64) -> None:
-        """End the orders whose time has come. O(log live orders) for each."""
+        self.journal.begin(log_index, timestamp)
+        if self._expire():
+            self._end_without_command()
+
+    def _expire(self) -> bool:
+        """End the orders whose time has come, and say whether anything was due. O(log live orders) for each."""
         journal = self.journal
-        journal.begin(log_index, timestamp)
         if self.refused_orders.accounts:
             self.refused_orders.forget_expired(journal.time)
         next_expiry = self.next_expiry
         if next_expiry is None or next_expiry > journal.time:
-            return
+            return False
         for order in self.registry.expiries.due(journal.time):
             end_order(self, order, self.books[order.symbol], EXPIRED, Reason.EXPIRED)
         cancel_due_accounts(self)
-        self._end_without_command()
+        return True
 
     def _end_run(self, origin: str, executed_before: i64, count: i64) -> None:
         self.journal.end_run(origin, executed_before + 1, count)
@@ -239,16 +344,22 @@ class Exchange(State):
         self.journal.end_run(NO_ORIGIN, 0, 1)
 
     def _conclude(self) -> EntryResult:
-        if self.journal.auctions:
-            self._indicate()
+        if self.journal.auctions and self._indicate():
+            self._end_without_command()
+        self._drop_idle_accounts()
+        return self.journal.end()
+
+    def _drop_idle_accounts(self) -> None:
         registry = self.registry
         if len(registry.accounts) > registry.most_accounts:
             registry.drop_idle_accounts()
             self.request.forget_accounts()
-        return self.journal.end()
 
-    def _indicate(self) -> None:
-        """Tell what changed in the auctions. O(instruments), and O(levels that would trade) for each that changed."""
+    def _indicate(self) -> bool:
+        """Tell what changed in the auctions, and say whether anything did.
+
+        O(instruments), and O(levels that would trade) for each that changed.
+        """
         journal = self.journal
         before = journal.event_count
         for symbol, book in self.books.items():
@@ -258,8 +369,7 @@ class Exchange(State):
                     book.indication = latest
                     journal.auction_event(INDICATIVE_CHANGED, book, latest)
                 book.indicated_sequence = book.sequence
-        if journal.event_count != before:
-            self._end_without_command()
+        return journal.event_count != before
 
     def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> None:
         """Carry out the commands of a run, from number `first` on."""

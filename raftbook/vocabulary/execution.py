@@ -69,11 +69,14 @@ class ChangeRecorder:
     def take(self) -> bytes:
         """All changes since the last call."""
         changes = self._out.getvalue()
-        if len(changes) > _ROOM_KEPT_BYTES:
+        self.clear()
+        return changes
+
+    def clear(self) -> None:
+        if len(self._out) > _ROOM_KEPT_BYTES:
             self._out = BytesWriter()  # A writer never shrinks, and each book has one.
         else:
             self._out.truncate(0)
-        return changes
 
 
 @final

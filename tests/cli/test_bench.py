@@ -108,13 +108,20 @@ def test_the_engine(bench, monkeypatch):
         monkeypatch.setenv("RAFTBOOK_TEST_DATA", str(bench.folder))
     measured = figures_of(engine.measure_engine(bench))
     missing = {engine.RECORDED} if engine.recorded_file() is None else set()
-    assert measured.keys() == {*engine.SCENARIOS, "mixed flow, bare book", engine.MEMORY} - missing
+    assert measured.keys() == {*engine.SCENARIOS, "mixed flow, bare book", engine.PLAIN_CALLS, engine.MEMORY} - missing
     assert 100 < measured.pop(engine.MEMORY)["order_bytes"] < 4096
     assert measured["sweeps"]["trades_per_command"] == engine.SWEPT_ORDERS
     assert measured["cancels"]["refused_percent"] == 0
     trades = [measured[name]["trades_per_command"] for name in ("mixed flow", "mixed flow, bare book")]
     assert trades[0] == pytest.approx(trades[1], abs=0.05), "fill-or-kill and post-only orders make a small difference"
+    assert measured[engine.PLAIN_CALLS]["trades_per_command"] > 0.05
     assert all(figures["commands_per_s"] > 0 for figures in measured.values())
+
+
+def test_a_missing_matching_engine_says_how_to_install_it(monkeypatch):
+    monkeypatch.setitem(sys.modules, "matching_engine", None)
+    with pytest.raises(BenchmarkFailedError, match="pip install matching-engine"):
+        engine.import_matching_engine()
 
 
 def test_the_bare_book_trades_what_the_exchange_trades():
@@ -353,6 +360,8 @@ def test_a_run_that_is_ended_ends_its_nodes(tmp_path):
     ("arguments", "words"),
     [
         (["engine", "--against", "stock"], "use it with cluster or all"),
+        (["cluster", "--against", "matching-engine"], "use it with engine or all"),
+        (["engine", "--doubling", "--against", "matching-engine"], "does not go with --doubling"),
         (["cluster", "--doubling"], "use it with engine"),
         (["engine", "--subscribers", "5"], "use it with feed or all"),
         (["engine", "--seconds", "0"], "expected a number of seconds above zero"),

@@ -10,8 +10,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter, write_i64_le
+from mypy_extensions import mypyc_attr
 
 from raftbook.engine.state.order import Order
+from raftbook.engine.state.outcome import Outcome
 from raftbook.vocabulary.codes import (
     AUCTION,
     FEES_CHANGED,
@@ -38,8 +40,9 @@ from raftbook.vocabulary.event_bytes import (
     write_refused_command,
     write_text,
 )
-from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun, Touched
-from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun
+from raftbook.vocabulary.types import EventKind, Number, Reason, Side
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -54,6 +57,8 @@ TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
 _TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
 _HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
+_TRADE: Final = EventKind.TRADE
+_SIDES: Final = {side.value: side for side in Side}
 _REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
 _NO_REASON: Final = bytes((NIL, FALSE, NIL))
 """The end of most events about an order."""
@@ -86,13 +91,14 @@ def _taken(out: BytesWriter) -> bytes:
 
 
 @final
+@mypyc_attr(acyclic=True)
 class TradePlace:
     """Where a trade of the entry at work stands among its events."""
 
-    __slots__ = ("end", "first", "touched")
+    __slots__ = ("book", "end", "first")
 
-    def __init__(self, touched: Touched, first: i64, end: i64) -> None:
-        self.touched = touched
+    def __init__(self, book: OrderBook, first: i64, end: i64) -> None:
+        self.book = book
         self.first = first
         self.end = end
 
@@ -105,15 +111,18 @@ class Journal:
     """
 
     __slots__ = (
+        "_call_trades",
         "_executed",
         "_filled",
+        "_filled_count",
+        "_is_call",
         "_marks",
         "_order_at",
         "_order_told",
         "_orders",
         "_out",
         "_place",
-        "_result",
+        "_runs",
         "_touched",
         "_trades",
         "auctions",
@@ -133,12 +142,15 @@ class Journal:
         self._out = BytesWriter()
         self._orders = BytesWriter()
         self._filled = BytesWriter()
+        self._filled_count: i64 = 0
         self._marks = BytesWriter()
-        self._result = EntryResult(0, 0)
+        self._runs: list[ExecutedRun] = []
         self._executed: i64 = 0
-        """The executions in the runs of `_result`."""
+        """The executions in `_runs`."""
         self._place = b""
         self._trades: list[TradePlace] = []
+        self._is_call = False
+        self._call_trades: list[Trade] = []
         self._touched: list[OrderBook] = []
         self._order_told: Order | bytes | None = None
         """The order at `_order_at` among the events of the command at work, if it has not changed since."""
@@ -155,7 +167,12 @@ class Journal:
         write_integer(out, log_index)
         write_integer(out, self.time)
         self._place = _taken(out)
-        self._result = EntryResult(log_index, self.time)
+        self._is_call = False
+
+    def begin_call(self, timestamp: i64) -> None:
+        """Instead of `begin`, for the entry of a plain call. What only a node needs of an entry is left out."""
+        self.begin(self.log_index + 1, timestamp)
+        self._is_call = True
 
     def end_command(self, order: Order | bytes | None) -> None:
         """All events since the last call are one execution. `order` is the order that its command names.
@@ -176,37 +193,54 @@ class Journal:
 
     def end_run(self, origin: str, first_sequence: i64, count: i64) -> None:
         """The last `count` executions are of this origin."""
-        self._result.runs.append(ExecutedRun(origin, first_sequence, count, self._executed))
+        self._runs.append(ExecutedRun(origin, first_sequence, count, self._executed))
         self._executed += count
 
     def end(self) -> EntryResult:
         """End the entry."""
-        result = self._result
+        result = EntryResult(self.log_index, self.time)
+        result.runs, self._runs = self._runs, result.runs
         result.events = _taken(self._out)
         result.event_count = self.event_count
         result.marks = _taken(self._marks)
         result.orders = _taken(self._orders)
         result.filled = _taken(self._filled)
+        result.filled_count = self._filled_count
         for trade in self._trades:
-            trade.touched.trades.append(result.events[trade.first : trade.end])
+            trade.book.trades.append(result.events[trade.first : trade.end])
         self._trades.clear()
         for book in self._touched:
-            touched = book.end_entry()
-            result.touched.append(touched)
-            if touched.trades:
-                book.trades.extend(touched.trades)
-                if len(book.trades) >= 2 * TRADES_KEPT:
-                    del book.trades[:-TRADES_KEPT]
+            result.touched.append(book.touched())
+            book.first_sequence = NONE
+            if len(book.trades) >= 2 * TRADES_KEPT:
+                del book.trades[:-TRADES_KEPT]
         self._touched.clear()
-        self._executed = self.event_count = 0
+        self._executed = self.event_count = self._filled_count = 0
         return result
+
+    def end_call(self, order: Order | bytes | None) -> Outcome:
+        """Instead of `end_command` and `end`, after `begin_call`."""
+        outcome = Outcome(_taken(self._out), self.event_count)
+        if isinstance(order, Order) and outcome.accepted:
+            outcome.set_order(order.order_id, order.status, order.filled_quantity, order.leaves_quantity)
+        if self._call_trades:
+            outcome.trades = tuple(self._call_trades)
+            self._call_trades.clear()
+        for book in self._touched:
+            book.recorder.clear()
+            book.first_sequence = NONE
+        self._touched.clear()
+        self._order_told = None
+        self.event_count = 0
+        return outcome
 
     def _number(self, book: OrderBook) -> i64:
         """The next number of the book's sequence."""
-        if book.touched is None:
-            book.touched = book.untouched()
-            self._touched.append(book)
         book.sequence += 1
+        if book.first_sequence == NONE:
+            book.first_sequence = book.sequence
+            book.trades_before = len(book.trades)
+            self._touched.append(book)
         return book.sequence
 
     # Events about orders.
@@ -271,13 +305,43 @@ class Journal:
         if settlement is not None:
             _write_fee(out, settlement.maker_fee, settlement.quote_decimals)
             _write_fee(out, settlement.taker_fee, settlement.quote_decimals)
-        assert book.touched is not None, "the trade has its number"
-        self._trades.append(TradePlace(book.touched, first, len(out)))
+        if self._is_call:
+            self._call_trades.append(self._last_trade(book, maker, taker, price, quantity, in_auction))
+        else:
+            self._trades.append(TradePlace(book, first, len(out)))
+
+    def _last_trade(
+        self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool
+    ) -> Trade:
+        """The trade that was just written. Decoding it would take three times as long."""
+        settlement = book.listing.settlement
+        return Trade(
+            _TRADE,
+            book.symbol,
+            book.sequence,
+            self.log_index,
+            self.time,
+            self.last_trade_id,
+            price,
+            quantity,
+            maker.order_id,
+            maker.client_order_id.decode(),
+            maker.account.name,
+            taker.order_id,
+            taker.client_order_id.decode(),
+            taker.account.name,
+            _SIDES[taker.side],
+            in_auction,
+            None if settlement is None else Number(settlement.maker_fee, settlement.quote_decimals),
+            None if settlement is None else Number(settlement.taker_fee, settlement.quote_decimals),
+        )
 
     def filled(self, order: Order) -> None:
         """An order ended with the last trade. This is no event, since the trades tell it."""
+        if self._is_call:
+            return
         out = self._filled
-        self._result.filled_count += 1
+        self._filled_count += 1
         out.append(SHORT_ARRAY | 6)
         out.append(ORDER_FILLED)
         out.write(order.listing.text)
@@ -334,7 +398,7 @@ class Journal:
         if request.original is not None and isinstance(request.original, Malformed):
             write_malformed(out, request.original)
         else:
-            write_refused_command(out, request.raw, request.begin)
+            write_refused_command(out, request.encoded(), request.begin)
         out.write(_REASONS[reason])
         if detail is None:
             out.append(NIL)

@@ -163,6 +163,7 @@ class OrderBook:
         "asks",
         "bids",
         "buy_stops",
+        "first_sequence",
         "highest_trade",
         "indicated_sequence",
         "indication",
@@ -175,8 +176,8 @@ class OrderBook:
         "sell_stops",
         "sequence",
         "symbol",
-        "touched",
         "trades",
+        "trades_before",
         "until_uncross",
     )
 
@@ -186,8 +187,10 @@ class OrderBook:
         self.phase: i64 = TRADING
         """The number of the trading status."""
         self.sequence: i64 = 0
-        self.touched: Touched | None = None
-        """What the entry at work does to this book, from its first event on."""
+        self.first_sequence: i64 = NONE
+        """That of the book's first event in the entry at work."""
+        self.trades_before: i64 = 0
+        """How many of `trades` are older than that event."""
         self.last_trade: i64 = NONE
         # The price band for the order at work.
         self.lowest_trade: i64 = 0
@@ -241,16 +244,13 @@ class OrderBook:
         instrument = self.listing.instrument
         return Touched(self.symbol, self.sequence + 1, self.sequence, instrument, self.phase, self.indication)
 
-    def end_entry(self) -> Touched:
+    def touched(self) -> Touched:
         """What the entry at work has done to this book."""
-        touched = self.touched
-        assert touched is not None, "the entry has no event of this book"
-        self.touched = None
-        touched.last_sequence = self.sequence
-        touched.instrument = self.listing.instrument
-        touched.phase = self.phase
-        touched.indication = self.indication
+        touched = self.untouched()
+        touched.first_sequence = self.first_sequence
         touched.changes = self.recorder.take()
+        if len(self.trades) > self.trades_before:
+            touched.trades = self.trades[self.trades_before :]
         return touched
 
     def change_status(self, phase: i64) -> None:

@@ -1,4 +1,4 @@
-"""The current command about an order. Its fields are read where they stand in the log entry.
+"""The current command about an order. Its fields are read where they stand in the log entry, or set by a plain call.
 
     new order      8c 01 01  symbol account client_order_id side order_type time_in_force price quantity post_only
                              not_after
@@ -29,6 +29,7 @@ from raftbook.vocabulary.cbor import (
     TRUE,
     UNSIGNED,
     CborReader,
+    encode_item,
     head_at,
     size_of_string,
 )
@@ -44,9 +45,10 @@ from raftbook.vocabulary.codes import (
     NONE,
     REPLACE_ORDER,
     SELL,
+    or_none,
 )
 from raftbook.vocabulary.command_bytes import COMMAND_VERSION
-from raftbook.vocabulary.commands import FIELD_COUNTS, FROZEN_FIELDS, NewOrder, without_tail
+from raftbook.vocabulary.commands import FIELD_COUNTS, FROZEN_FIELDS, CancelOrder, NewOrder, ReplaceOrder, without_tail
 from raftbook.vocabulary.types import (
     CLIENT_ORDER_IDS,
     IDENTIFIERS,
@@ -54,6 +56,10 @@ from raftbook.vocabulary.types import (
     MAX_DECIMALS,
     MAX_INTEGER,
     SYMBOL_PATTERN,
+    Number,
+    OrderType,
+    Side,
+    TimeInForce,
 )
 
 if TYPE_CHECKING:
@@ -125,6 +131,7 @@ class Request(OrderRequest):
         "number_decimals",
         "order_id",
         "original",
+        "plain",
         "price",
         "price_decimals",
         "quantity",
@@ -151,6 +158,8 @@ class Request(OrderRequest):
         self.end: i64 = 0
         self.original: Command | None = None
         """What the caller gave, if it came as an object. A Malformed stands for bytes that are not a command."""
+        self.plain: i64 = OTHER
+        """The number of the command if a plain call has set its fields (plain_calls.py). It has no bytes then."""
         self.book: OrderBook | None = None
         """That of the symbol, None if there is none."""
         self.account = ""
@@ -191,6 +200,7 @@ class Request(OrderRequest):
         self.begin = begin
         self.end = end
         self.original = original
+        self.plain = OTHER
         if self.has_later_terms:
             self._forget_later_terms()
         if end - begin < 4:
@@ -212,6 +222,15 @@ class Request(OrderRequest):
         if at != end:
             raise ValueError("the command is cut short, or bytes follow it")
         return number
+
+    def begin_plain(self, number: i64) -> None:
+        """Instead of `read`. The caller then sets those fields that the shortest form of the command has."""
+        self.plain = number
+        self.begin = 0
+        self.original = None
+        self.not_after = NONE
+        if self.has_later_terms:
+            self._forget_later_terms()
 
     def _read_other_form(self) -> i64:
         """Of the commands that have none of the frozen forms, only a new order with a tail is read here."""
@@ -364,7 +383,13 @@ class Request(OrderRequest):
         end: i64 = at + SHORT_TEXT_SIZES[first]
         if end == at:
             end += size_of_string(raw, at, TEXT)
-        self.client_order_id = text = raw[at + HEAD_SIZES[first] : end]
+        if not self.set_client_order_id(raw[at + HEAD_SIZES[first] : end]):
+            raise ValueError("not a valid client order id")
+        return end
+
+    def set_client_order_id(self, text: bytes) -> bool:
+        """Finds the order of this id, once the account is set. Returns whether the id is valid."""
+        self.client_order_id = text
         account = self.known_account
         known: Order | bytes | None
         if account is None:
@@ -374,11 +399,9 @@ class Request(OrderRequest):
             if known is None:
                 known = account.closed_orders.get(text)
         self.known_order = known
-        if known is None and self.original is None:
-            check = IDENTIFIERS if self.feature_level == 1 else CLIENT_ORDER_IDS
-            if not check.allows(text):
-                raise ValueError("not a valid client order id")
-        return end
+        if known is not None or self.original is not None:
+            return True
+        return (IDENTIFIERS if self.feature_level == 1 else CLIENT_ORDER_IDS).allows(text)
 
     def _read_not_after(self, raw: bytes, at: i64) -> i64:
         if raw[at] == NULL:
@@ -429,7 +452,31 @@ class Request(OrderRequest):
         """The command as an object. O(size)."""
         if self.original is not None:
             return self.original
+        if self.plain != OTHER:
+            return self._plain_command()
         return decode_command(self.raw[self.begin : self.end], self.feature_level)
+
+    def encoded(self) -> bytes:
+        """Bytes that have the command at `begin`."""
+        if self.plain == OTHER:
+            return self.raw
+        if self.plain != CANCEL_ORDER:
+            return encode_command(self._plain_command())
+        # Many cancels are refused, since their orders have traded. Making the object would take longer than all else.
+        name = self.client_order_id.decode() or None
+        return encode_item((COMMAND_VERSION, CANCEL_ORDER, self.account, or_none(self.order_id), name, None))
+
+    def _plain_command(self) -> Command:
+        account, name = self.account, self.client_order_id.decode()
+        if self.plain == CANCEL_ORDER:
+            return CancelOrder(account, or_none(self.order_id), name or None)
+        price = None if self.price == NONE else Number(self.price, self.price_decimals)
+        quantity = None if self.quantity == NONE else Number(self.quantity, self.quantity_decimals)
+        if self.plain == REPLACE_ORDER:
+            return ReplaceOrder(account, or_none(self.order_id), name or None, price, quantity)
+        assert quantity is not None, "a new order has a quantity"
+        side, order_type, time_in_force = Side(self.side), OrderType(self.order_type), TimeInForce(self.time_in_force)
+        return NewOrder(self.symbol, account, name, side, order_type, time_in_force, price, quantity, self.post_only)
 
 
 BELOW_ZERO: Final = -2

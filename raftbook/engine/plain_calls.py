@@ -1,0 +1,218 @@
+"""The arguments of plain calls, such as `Exchange.limit`, as the current command.
+
+These functions set the fields that request.py would read from the bytes of the same command. They raise TypeError or
+ValueError for an argument that the log could not hold. Everything else is judged as any other command is.
+"""
+
+from __future__ import annotations
+
+from operator import index
+from typing import TYPE_CHECKING, Final, Protocol, SupportsIndex
+
+from raftbook.engine.state.order import Order
+from raftbook.vocabulary.codes import BUY, CANCEL_ORDER, DAY, GTC, NEW_ORDER, NONE, REPLACE_ORDER, SELL
+from raftbook.vocabulary.commands import AddInstrument, NewOrder
+from raftbook.vocabulary.event_bytes import decode_order
+from raftbook.vocabulary.fields import Text, fields_of
+from raftbook.vocabulary.types import IDENTIFIERS, MAX_DECIMALS, MAX_INTEGER, SYMBOL_PATTERN, Number
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.listing import Listing
+    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.state import State
+
+_NAMES: Final = {field.name: field.kind for field in fields_of(NewOrder) if isinstance(field.kind, Text)}
+_IN_UNITS: Final = "; count in units of the instrument's last decimal place, such as 10025 for 100.25"
+_HINTS: Final = {"price": _IN_UNITS, "quantity": _IN_UNITS, "tick_size": _IN_UNITS, "lot_size": _IN_UNITS}
+
+
+class Name(Protocol):
+    """A `str`. Compiled code would check an argument of that type itself, and its error does not name the argument."""
+
+    def encode(self) -> bytes: ...
+
+
+def instrument_command(
+    symbol: Name,
+    price_decimals: SupportsIndex,
+    quantity_decimals: SupportsIndex,
+    tick_size: SupportsIndex,
+    lot_size: SupportsIndex,
+) -> AddInstrument:
+    prices, quantities = _decimals("price_decimals", price_decimals), _decimals("quantity_decimals", quantity_decimals)
+    tick, lot = Number(integer("tick_size", tick_size, 1), prices), Number(integer("lot_size", lot_size, 1), quantities)
+    return AddInstrument(_new_symbol(_text("symbol", symbol)), prices, quantities, tick, lot)
+
+
+def set_new_order(
+    state: State,
+    symbol: Name,
+    account: Name,
+    client_order_id: Name,
+    side: SupportsIndex,
+    order_type: i64,
+    time_in_force: SupportsIndex,
+    price: i64,
+    quantity: SupportsIndex,
+    post_only: object,
+) -> None:
+    """`price` is checked already, or NONE."""
+    request = state.request
+    request.begin_plain(NEW_ORDER)
+    name = _text("symbol", symbol)
+    request.book = book = state.books.get(name)
+    request.symbol = _new_symbol(name) if book is None else book.symbol
+    _set_account(state, account)
+    _set_client_order_id(request, client_order_id)
+    request.side = _word("side", side, BUY, SELL, "BUY or SELL")
+    request.order_type = order_type
+    request.time_in_force = _word("time_in_force", time_in_force, GTC, DAY, "TimeInForce.GTC, IOC, FOK or DAY")
+    request.post_only = post_only is not False and _flag("post_only", post_only)
+    request.price = price
+    request.quantity = integer("quantity", quantity, 1)
+    _set_decimals(request, None if book is None else book.listing)
+
+
+def set_cancel(state: State, account: Name, client_order_id: Name | None, order_id: SupportsIndex | None) -> None:
+    state.request.begin_plain(CANCEL_ORDER)
+    _set_order_name(state, account, client_order_id, order_id)
+
+
+def set_replace(
+    state: State,
+    account: Name,
+    client_order_id: Name | None,
+    order_id: SupportsIndex | None,
+    price: SupportsIndex | None,
+    quantity: SupportsIndex | None,
+) -> None:
+    request = state.request
+    request.begin_plain(REPLACE_ORDER)
+    _set_order_name(state, account, client_order_id, order_id)
+    request.time_in_force = request.price = request.quantity = NONE
+    if price is not None:
+        request.price = integer("price", price, 1)
+    if quantity is not None:
+        request.quantity = integer("quantity", quantity, 0)
+    known = request.known_order
+    if isinstance(known, Order):
+        _set_decimals(request, known.listing)
+    else:
+        _set_decimals(request, None if known is None else state.books[decode_order(known).symbol].listing)
+
+
+def _set_order_name(state: State, account: Name, client_order_id: Name | None, order_id: SupportsIndex | None) -> None:
+    request = state.request
+    _set_account(state, account)
+    if client_order_id is not None and order_id is None:
+        request.order_id = NONE
+        _set_client_order_id(request, client_order_id)
+    elif client_order_id is None and order_id is not None:
+        request.order_id = integer("order_id", order_id, 1)
+        request.client_order_id = b""
+        request.known_order = state.registry.find_by_id(request.account, request.order_id)
+    else:
+        raise TypeError("name the order by exactly one of client_order_id and order_id")
+
+
+def _set_account(state: State, account: Name) -> None:
+    request, name = state.request, _text("account", account)
+    request.known_account = known = state.registry.accounts.get(name)
+    if known is not None:
+        request.account = known.name
+        return
+    encoded = name.encode()
+    if not IDENTIFIERS.allows(encoded):
+        raise _invalid_name("account", name, request.feature_level)
+    request.account = encoded.decode()  # `name` may be of a subclass of str, which a snapshot cannot hold.
+
+
+def _set_client_order_id(request: Request, client_order_id: Name) -> None:
+    name = _text("client_order_id", client_order_id)
+    if not request.set_client_order_id(name.encode()):
+        raise _invalid_name("client_order_id", name, request.feature_level)
+
+
+def _set_decimals(request: Request, listing: Listing | None) -> None:
+    """Without a listing, the command will be refused."""
+    if listing is None:
+        request.price_decimals = request.quantity_decimals = 0
+    else:
+        request.price_decimals = listing.price_decimals
+        request.quantity_decimals = listing.quantity_decimals
+
+
+# --- Single arguments ------------------------------------------------------------------------------------------------
+
+
+def integer(name: str, value: SupportsIndex, lowest: i64) -> i64:
+    """An integer from `lowest` on that fits 64 bits."""
+    number = _any_integer(name, value, "an integer")
+    if number >> 63 == 0:
+        fitting: i64 = number
+        if fitting >= lowest:
+            return fitting
+    raise ValueError(f"{name} must be from {lowest} to {MAX_INTEGER}, not {_shown(value)}")
+
+
+def _decimals(name: str, value: SupportsIndex) -> i64:
+    return _word(name, value, 0, MAX_DECIMALS, f"an integer from 0 to {MAX_DECIMALS}")
+
+
+def _word(name: str, value: SupportsIndex, lowest: int, highest: int, expected: str) -> i64:
+    number = _any_integer(name, value, expected)
+    if not lowest <= number <= highest:
+        raise ValueError(f"{name} must be {expected}, not {_shown(value)}")
+    return number
+
+
+def _any_integer(name: str, value: SupportsIndex, expected: str) -> int:
+    """It may be one of numpy, or a member of an enum. True is not taken for 1: as a side, it could mean either."""
+    if isinstance(value, int) and not isinstance(value, bool):
+        return value + 0  # A plain integer, also if it was a member of an enum.
+    return _other_integer(name, value, expected)
+
+
+def _other_integer(name: str, value: SupportsIndex, expected: str) -> int:
+    try:
+        number = index(value)
+    except TypeError:
+        raise _wrong_type(name, value, expected) from None
+    if isinstance(value, bool):
+        raise _wrong_type(name, value, expected)
+    return number
+
+
+def _wrong_type(name: str, value: object, expected: str) -> TypeError:
+    return TypeError(f"{name} must be {expected}, not {_shown(value)}{_HINTS.get(name, '')}")
+
+
+def _flag(name: str, value: object) -> bool:
+    if value not in (False, True):
+        raise TypeError(f"{name} must be True or False, not {_shown(value)}")
+    return bool(value)
+
+
+def _text(name: str, value: Name) -> str:
+    if not isinstance(value, str):
+        raise TypeError(f"{name} must be a string, not {_shown(value)}")
+    return value
+
+
+def _new_symbol(symbol: str) -> str:
+    if SYMBOL_PATTERN.fullmatch(symbol) is None:
+        raise _invalid_name("symbol", symbol, 1)
+    return symbol.encode().decode()
+
+
+def _invalid_name(name: str, value: str, feature_level: i64) -> ValueError:
+    kind = _NAMES[name]
+    if feature_level == 1 and kind.at_level_1 is not None:
+        kind = kind.at_level_1
+    return ValueError(f"{name} must be {kind.allowed}, not {_shown(value)}")
+
+
+def _shown(value: object) -> str:
+    return ascii(value)[:60]
