@@ -73,6 +73,8 @@ def times(**parameters: TimeLike | None) -> dict[str, str]:
 
 def check_commands(commands: object) -> None:
     """Raises TypeError if `commands` is not an iterable of commands, such as a single command."""
+    if type(commands) is list:
+        return
     is_one = isinstance(commands, str | bytes | Mapping | Command)
     if is_one or not isinstance(commands, Iterable | AsyncIterable):
         raise TypeError(f"commands: expected a list such as [{_EXAMPLE}]; got {shortened(commands)}")

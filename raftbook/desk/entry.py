@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, final
 
+from raftbook.binary_format.orders import Submission
 from raftbook.desk.caller import Caller
 from raftbook.desk.feeds.alarm import Alarm
 from raftbook.desk.mass_cancels import cancel_before, with_canceled
@@ -39,7 +40,7 @@ def check_not_draining(service: NodeService) -> None:
 
 
 async def _prepare(
-    service: NodeService, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+    service: NodeService, caller: Caller, commands: Sequence[Submission], wait_s: float, when_joined: Callable[[], None]
 ) -> tuple[float, dict[int, tuple[OrderEvent, ...]]]:
     """Waits until the node has joined, and cancels most orders of each `cancel_all` at the start of `commands`.
 

@@ -80,6 +80,15 @@ async def test_a_key_that_is_revoked_while_its_order_waits_for_the_node_enters_n
         assert (await buying, orders_of(service)) == (NOT_ALLOWED, 0)
 
 
+async def test_an_order_that_waits_for_the_node_is_entered_when_it_has_joined(enter):
+    async with enter() as (service, door):
+        service.joined.clear()
+        buying = asyncio.create_task(door.buy())
+        await until(lambda: service.is_awaited)
+        service.joined.set()
+        assert (await buying, orders_of(service)) == (ACCEPTED, 1)
+
+
 async def test_a_key_that_may_only_read_enters_nothing(enter):
     async with enter(ALICES_READER) as (service, door):
         assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
