@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from itertools import count
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
@@ -27,12 +27,15 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Report
 
 IDLE_S: Final = 10.0
-"""A line without orders is closed after this time. After its end, the node gets no new one for as long."""
+"""A line without orders is closed after this time. A node gets a new line at most once in this time."""
 OPENING_S: Final = 0.25
 """How long orders wait for a line to open. Later ones go over HTTP until it is open."""
 _BLOCKED_S: Final = 0.05
 """After a longer pause between orders, the program may have kept the loop from seeing that the node has gone."""
 _NEVER: Final = float("inf")
+
+_Answer: TypeAlias = "asyncio.Future[dict[str, object] | str]"
+"""Gets the node's message, or the reason why there is none."""
 
 
 class OrderLines:
@@ -74,7 +77,7 @@ class OrderLines:
         if pause_s > IDLE_S or self._http.is_closed:
             return None
         line = self._lines.get(url)
-        if line is None or now > line.ended_at + IDLE_S:
+        if line is None or (line.task.done() and now > line.began_at + IDLE_S):
             line = self._lines[url] = _Line(self._http, url)
         if not line.opened.done():
             await asyncio.wait((line.opened,), timeout=line.began_at + OPENING_S - now)
@@ -92,11 +95,9 @@ class _Line:
         self._url = url
         self._connection: StreamConnection | None = None
         self._is_leaving = False
-        self._waiting: dict[int, asyncio.Future[dict[str, object] | str]] = {}
-        """Each gets the answer, or the reason why there is none."""
+        self._waiting: dict[int, tuple[_Answer, asyncio.TimerHandle]] = {}
         self._ids = count(1)
         self.began_at = self._used_at = self._loop.time()
-        self.ended_at = _NEVER
         self.opened: asyncio.Future[None] = self._loop.create_future()
         """Done when the line is open, or has failed to open."""
         self._idle_timer = self._loop.call_later(IDLE_S, self._end_if_idle)
@@ -110,17 +111,15 @@ class _Line:
         """The node's answer. Raises LostAnswerError."""
         assert self._connection is not None, "the line is open"
         request_id = next(self._ids)
-        self._waiting[request_id] = self._loop.create_future()
+        answer: _Answer = self._loop.create_future()
+        # The timer stays if the caller gives up first. Else one with a short timeout would never leave a dead line.
+        self._waiting[request_id] = answer, self._loop.call_later(timeout_s, self._give_up)
         self._used_at = self._loop.time()
-        timer = self._loop.call_later(timeout_s, self._give_up)
         try:
             await self._connection.send_orders([(request_id, wait_s, command)])
-            result = await self._waiting[request_id]
+            result = await answer
         except StreamEndedError as error:
             result = str(error)
-        finally:
-            timer.cancel()
-            del self._waiting[request_id]
         if isinstance(result, str):
             raise LostAnswerError(f"{self._url} did not answer ({result})")
         return result
@@ -155,18 +154,21 @@ class _Line:
     async def _receive(self, connection: StreamConnection) -> None:
         while True:
             message = await connection.receive()
-            answer = self._waiting.get(cast("int", message.get("request_id")))
-            if answer is not None and not answer.done():
-                answer.set_result(message)
+            if (request_id := message.get("request_id")) in self._waiting:
+                self._answer(request_id, message)
             elif message.get("type") == "server_shutdown":
                 self._is_leaving = True
 
     def _end(self, reason: str) -> None:
         self._is_leaving = True
-        self.ended_at = self._loop.time()
         self._idle_timer.cancel()
         if not self.opened.done():
             self.opened.set_result(None)
-        for answer in self._waiting.values():
-            if not answer.done():
-                answer.set_result(reason)
+        for request_id in list(self._waiting):
+            self._answer(request_id, reason)
+
+    def _answer(self, request_id: int, result: dict[str, object] | str) -> None:
+        answer, timer = self._waiting.pop(request_id)
+        timer.cancel()
+        if not answer.done():
+            answer.set_result(result)

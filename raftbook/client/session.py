@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
@@ -237,18 +237,19 @@ class Session:
     async def _send(self, connection: StreamConnection) -> None:
         if self._cancel_on_disconnect is not None:
             await connection.send({"op": "cancel_on_disconnect", "account": self._cancel_on_disconnect})
-        clock = asyncio.get_running_loop().time
         while not self._is_leaving:
-            while self._unsent and not self._is_leaving:
-                now = clock()
-                together = [command for command in self._unsent if not command.future.done()]
-                self._unsent.clear()
-                for command in together:
-                    command.was_sent = True
-                await connection.send_commands([command.request(command.deadline - now) for command in together])
+            await connection.send_commands(self._take_unsent())
             self._has_work.clear()
             if not self._unsent and not self._is_leaving:
                 await self._has_work.wait()
+
+    def _take_unsent(self) -> Iterator[tuple[int, float, Mapping[str, object]]]:
+        clock = asyncio.get_running_loop().time
+        while self._unsent and not self._is_leaving:
+            command = self._unsent.popleft()
+            if not command.future.done():
+                command.was_sent = True
+                yield command.request(command.deadline - clock())
 
     async def _receive(self, connection: StreamConnection) -> None:
         """Receives until the session leaves the node and has all its answers."""

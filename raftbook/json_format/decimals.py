@@ -47,7 +47,7 @@ class Decimals:
         """The name is the order id or the client order id."""
         return None
 
-    def decided(self, command: Mapping[str, object]) -> dict[str, str]:
+    def decided(self, command: Mapping[str, object], /) -> dict[str, str]:
         """The fields of a command that have a currency sign or a comma with two readings, as plain as they can be.
 
         Raises InvalidCommandError if a sign does not fit the asset.

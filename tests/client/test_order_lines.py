@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 
 import pytest
 
@@ -58,7 +59,8 @@ async def test_what_only_a_node_can_read_goes_over_http(trader, ways):
     assert (await trader.submit(new("a1", price="1,500")))["order"]["price"] == "1500.00"
     assert (await trader.cancel("alice", order_id=2, symbol="OTHER"))["field"] == "symbol"
     assert (await trader.cancel_all("alice"))["status"] == "accepted"
-    assert ways == ["json"] * 2
+    assert (await trader.submit(new("a2", price="€100")))["status"] == "accepted"
+    assert ways == ["json"] * 3
 
 
 async def test_the_refusal_of_a_mistyped_account_has_its_warning(trader, ways):
@@ -125,6 +127,15 @@ async def test_a_node_that_falls_silent_is_left(trader, nodes):
     trader._lines._lines[nodes.first]._connection._websocket.transport.pause_reading()
     assert (await trader.submit(new("a1")))["duplicate"] is True
     assert trader.url == nodes.second
+
+
+async def test_a_silent_line_is_left_also_by_a_caller_that_never_waits_long(trader, nodes):
+    trader._lines._lines[nodes.first]._connection._websocket.transport.pause_reading()
+    answered = 0
+    for order in numbered(8):
+        with contextlib.suppress(TimeoutError):
+            answered += bool(await asyncio.wait_for(trader.submit(order), 1))
+    assert answered >= 4
 
 
 async def test_a_replace_is_not_in_doubt_if_the_node_died_before_it(trader, nodes):

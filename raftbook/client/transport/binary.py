@@ -11,6 +11,7 @@ from msgspec import Raw, Struct
 from raftbook.binary_format import ACCEPTED, ERROR, INSTRUMENT, LEVEL_HEADER, PENDING, REJECTED, SUBPROTOCOL
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import command_from_json, report_to_json
+from raftbook.json_format.decimals import Decimals
 from raftbook.vocabulary import command_bytes, encode_command
 from raftbook.vocabulary.event_bytes import NIL, without_array_head
 from raftbook.vocabulary.execution import execution_of_bytes
@@ -28,6 +29,13 @@ def speaks_binary(headers: Mapping[str, str]) -> bool:
     return headers.get("Sec-WebSocket-Protocol") == SUBPROTOCOL and headers.get(LEVEL_HEADER) in _KNOWN_LEVELS
 
 
+class _Undecided(Decimals):
+    """Only a node can check a currency sign, or read a number such as 1,500."""
+
+    def decided(self, _command: Mapping[str, object], /) -> dict[str, str]:
+        return {}
+
+
 def order_bytes(document: Mapping[str, object]) -> bytes | None:
     """A new order, cancel or replace in the bytes of the log.
 
@@ -36,7 +44,7 @@ def order_bytes(document: Mapping[str, object]) -> bytes | None:
     if document.get("op") not in _ORDER_OPERATIONS:
         return None
     try:
-        return encode_command(command_from_json(msgspec.json.encode(document)))
+        return encode_command(command_from_json(msgspec.json.encode(document), decimals=_Undecided()))
     except (InvalidCommandError, TypeError, ValueError, OverflowError, RecursionError):
         return None
 

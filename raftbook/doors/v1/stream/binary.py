@@ -22,6 +22,8 @@ from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.records import Instrument
 
+MAX_INVALID: Final = 16
+"""In one message. Each error is much longer than its command can be."""
 _OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRADERS])
 
 
@@ -35,27 +37,19 @@ class BinaryEntry:
         self._told_symbols: set[str] = set()
 
     def take(self, message: bytes, visit: Visit) -> bool:
-        """Enters the valid commands of the message, and refuses the rest. Returns whether all of it was valid."""
+        """Enters the valid commands of the message, and refuses the rest. Returns whether there was a valid one."""
         try:
-            raw_requests = read_requests(message)
+            requests, invalid = _read(message)
         except InvalidCommandError as error:
             self._refuse(None, error)
             self._flush()
             return False
-        requests: list[Request] = []
-        for raw in raw_requests:
-            command: Any = read_submission(raw.command)
-            if isinstance(command, EncodedOrder) or isinstance(command, OF_TRADERS):  # noqa: SIM101 (compiled, the first is quick)
-                wait_ms: int = raw.wait_ms
-                wait_s = SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000
-                requests.append(Request(command, wait_s, raw.request_id))
-            else:
-                self._refuse(raw.request_id, _not_for_this_door(command))
-        is_valid = len(requests) == len(raw_requests)
-        if not is_valid:
+        for request_id, fault in invalid:
+            self._refuse(request_id, fault)
+        if invalid:
             self._flush()
         visit.enter(requests)
-        return is_valid
+        return len(requests) > 0
 
     def answer(self, requests: Sequence[Request], visit: Visit) -> list[Request]:
         """Answers those that came in binary. Returns the others."""
@@ -108,6 +102,25 @@ class BinaryEntry:
         for message in self._answers.take():
             self._outlet.queue(binary_frame(message))
         self._outlet.flush()
+
+
+def _read(message: bytes) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:
+    """The valid commands, and the ids of the others with their errors. Raises InvalidCommandError for the whole."""
+    requests: list[Request] = []
+    invalid: list[tuple[object, RaftbookError]] = []
+    for raw in read_requests(message):
+        command: Any = read_submission(raw.command)
+        if isinstance(command, EncodedOrder) or isinstance(command, OF_TRADERS):  # noqa: SIM101 (compiled, the first is quick)
+            wait_ms: int = raw.wait_ms
+            requests.append(Request(command, SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000, raw.request_id))
+        elif len(invalid) < MAX_INVALID:
+            invalid.append((raw.request_id, _not_for_this_door(command)))
+        else:
+            raise InvalidCommandError(
+                f"no command of this binary message was taken, because more than {MAX_INVALID} are not valid; the "
+                f"first has the id {invalid[0][0]}: {invalid[0][1]}"
+            )
+    return requests, invalid
 
 
 def _not_for_this_door(command: object) -> InvalidCommandError:

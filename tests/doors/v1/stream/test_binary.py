@@ -183,6 +183,7 @@ GOOD = [0, None, order()]
         (cbor2.dumps([GOOD, [2**63, None, order()]]), "element 2 is not valid"),
         (cbor2.dumps([GOOD])[:-1], "element 1 is not valid (it is cut short)"),
         (cbor2.dumps([GOOD]) + b"\0", "bytes follow after its end"),
+        (cbor2.dumps([GOOD, *[[7, None, b""]] * 17]), "more than 16 are not valid; the first has the id 7: the bytes"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -195,8 +196,11 @@ async def test_nothing_is_taken_of_a_message_that_has_another_form(message, faul
         assert fault in problem["detail"]
 
 
-async def test_sixteen_malformed_messages_in_a_row_end_the_connection():
+async def test_sixteen_messages_in_a_row_without_a_valid_command_end_the_connection():
     async with binary() as door:
+        for number in range(20):
+            await door.send(order(f"a{number}"), b"")
+            await door.hear(2)
         for _ in range(15):
             await door.ask(b"")
         await door.send(b"")
