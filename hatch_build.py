@@ -31,6 +31,8 @@ COMPILED: Final = (
     "raftbook/engine",
     "raftbook/state_machine.py",
     "raftbook/intake.py",
+    "raftbook/market_data/minutes.py",
+    "raftbook/history/postings.py",
     "raftbook/history/selection.py",
     # An order's way in and its report's way out.
     "raftbook/binary_format",

@@ -32,7 +32,7 @@ PURE = {
     "raftbook.vocabulary": ("cbor2", "librt", "msgspec", "mypy_extensions"),
     ENGINE: ("librt", "mypy_extensions", "sortedcontainers"),
     "raftbook.intake": (),
-    "raftbook.market_data": ("sortedcontainers",),
+    "raftbook.market_data": ("mypy_extensions", "sortedcontainers"),
     "raftbook.json_format": ("librt", "msgspec", "mypy_extensions"),
     "raftbook.binary_format": ("librt", "mypy_extensions"),
     "raftbook.order_files": ("msgspec", "python_calamine", "xlrd"),

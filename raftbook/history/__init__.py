@@ -7,6 +7,9 @@ have come to the same index give the same answers.
     items.py         what is kept of an entry
     selection.py     finds these items among events
     extent.py        which log indexes a history covers
+    postings.py      in which blocks each account, symbol and order occurs
+    sections.py      the index: a tree of these notes
+    conversion.py    the files of earlier releases
     store.py         the database
     questions.py     what can be asked, and how it is found
     confirmation.py  how much of a file belongs to this node's log

@@ -20,7 +20,7 @@ import msgspec
 from msgspec import Struct
 
 from raftbook.vocabulary.codes import TRANSFERRED
-from raftbook.vocabulary.event_bytes import decode_trade, kind_of
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import TransferEvent
 
 ACCEPTED: Final = 126
@@ -43,15 +43,54 @@ class EndedOrder(Head, array_like=True, gc=False):
     reason: str | None = None
 
 
+class OrderTerms(Struct, array_like=True, gc=False):
+    """An OrderState up to its status. It takes less time to decode than the whole."""
+
+    order_id: int
+    client_order_id: msgspec.Raw
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    post_only: bool
+    price: int | None
+    quantity: int
+    filled_quantity: int
+    leaves_quantity: int
+    notional: int
+    status: int
+
+
+class _OrderId(Struct, array_like=True, gc=False):
+    order_id: int
+
+
+class _EndId(Head, array_like=True, gc=False):
+    order: _OrderId
+
+
+class End(Head, array_like=True, gc=False):
+    """An order that was filled or canceled, with what searches need of it."""
+
+    order: OrderTerms
+
+
 class _Transferred(Struct, array_like=True, gc=False):
     kind: int
     log_index: int
     timestamp: int
 
 
+MARK_BEGINS: Final = encode_plain((ACCEPTED, None, 0, 0, 0))[:3]
+"""The first bytes of each item of the kind ACCEPTED."""
+
+split_raw: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 head_of: Final = msgspec.msgpack.Decoder(Head).decode
 _transferred_of: Final = msgspec.msgpack.Decoder(_Transferred).decode
 ended_order_of: Final = msgspec.msgpack.Decoder(EndedOrder).decode
+decode_end: Final = msgspec.msgpack.Decoder(End).decode
+decode_end_id: Final = msgspec.msgpack.Decoder(_EndId).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
 
 

@@ -15,6 +15,8 @@ _WRITE_AHEAD_SHARE: Final = 4
 _SPARE_PAGES: Final = 256
 """If the disk is full, this many pages of the file are kept free for new items."""
 _PAGES_AT_ONCE: Final = 256
+CONVERSION_STEP_BYTES: Final = 2 << 20
+"""One step of a conversion adds less than this."""
 
 
 class Limits:
@@ -43,6 +45,11 @@ class Limits:
     def needs_copy(self, store: Store) -> bool:
         """Whether the file is too large and cannot shrink in place, so that it must be copied."""
         return not store.can_shrink and store.size_bytes() <= self.database_bytes < store.file_bytes()
+
+    def can_convert(self, store: Store) -> bool:
+        """Whether a step of the conversion has room. Small blocks take more, and nothing is to be removed for that."""
+        fits = store.size_bytes() + CONVERSION_STEP_BYTES <= self.database_bytes
+        return fits and self.has_room(CONVERSION_STEP_BYTES + 2 * self.checkpoint_bytes)
 
     def is_full(self, store: Store) -> bool:
         return store.size_bytes() > self.database_bytes or (store.spare_pages() < _SPARE_PAGES and not self.has_room())

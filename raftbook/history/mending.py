@@ -56,8 +56,8 @@ class Mending:
         if self.missing is not None:
             return False
         up_to = self.gap.after if copy.index < self.gap.after else source.index
-        with closing(source.connect()) as connection:
-            steps = page_of_items(connection, copy.index, up_to, len(copy.begun))
+        with closing(source.connect()) as reader:
+            steps = page_of_items(reader, copy.index, up_to, len(copy.begun))
             try:
                 while True:
                     next(steps)

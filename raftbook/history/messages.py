@@ -108,7 +108,13 @@ class AgreedTime(Struct, frozen=True, array_like=True, tag=7):
     time: int
 
 
-FromNode = Told | Ask | Sync | Supply | Confirmed | Evidence | AgreedTime
+class Forget(Struct, frozen=True, array_like=True, tag=8):
+    """Nobody waits for the answer with this `number` any more."""
+
+    number: int
+
+
+FromNode = Told | Ask | Forget | Sync | Supply | Confirmed | Evidence | AgreedTime
 
 # --- From the process -------------------------------------------------------------------------------------------------
 

@@ -1,13 +1,14 @@
 """The process that keeps a node's history. The node's loop only hands over what its log led to.
 
-It reads all that comes at once, and does the rest a little at a time: packing what came, searching, removing what is
-too old. It ends when the node does.
+It reads all that comes at once, and does the rest a little at a time: searching, removing what is too old, and work
+on the index. It ends when the node does.
 
 | what happens | what it does |
 |---|---|
 | the disk is full, or another program has locked the file | it tells the node, and tries again every second |
 | the file is damaged or deleted | it begins a new one |
 | it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
+| an earlier release wrote the file | it converts it whenever no search runs and there is room (conversion.py) |
 | a part of the log is missing | it asks other nodes, and keeps what follows on disk if there is room |
 | no other node has that part | it goes on with a gap, and asks again until the gap is filled (mending.py) |
 """
@@ -22,7 +23,6 @@ import socket
 import sqlite3
 import sys
 import time
-import zlib
 from collections import deque
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -41,6 +41,7 @@ from raftbook.history.messages import (
     Answered,
     Ask,
     Confirmed,
+    Forget,
     Found,
     Frames,
     FromHistory,
@@ -59,7 +60,7 @@ from raftbook.history.messages import (
 )
 from raftbook.history.questions import Items, Steps, answer
 from raftbook.history.spool import Spool
-from raftbook.history.store import DamagedFileError, Store, decompress, refusing_damage
+from raftbook.history.store import DamagedFileError, Reader, Store, decompress, refusing_damage
 
 _COPY_NAME: Final = "copy.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20
@@ -75,6 +76,8 @@ _ASK_AGAIN_S: Final = 2.0
 """The pause between two requests to other nodes for a gap."""
 _MEND_AGAIN_S: Final = 60.0
 """The pause after a copy that has failed or has filled no gap."""
+_TIDY_AGAIN_S: Final = 60.0
+"""The pause after work on the index has found no room."""
 _MOST_SEARCHES: Final = 64
 """At a time, since each takes up to 2 MB for its connection. Further questions wait."""
 _NICENESS: Final = 10
@@ -89,7 +92,7 @@ class _Asked(NamedTuple):
 class _Search(NamedTuple):
     asked: _Asked
     steps: Steps[object]
-    connection: sqlite3.Connection
+    reader: Reader
 
 
 class HistoryProcess:
@@ -114,6 +117,8 @@ class HistoryProcess:
         self._mending: Mending | None = None
         self._mends_at = 0.0
         self._gaps_asked = 0
+        self._tidies_at = 0.0
+        self._conversion_notice = ""
         self._trouble = ""
         self._is_busy = True
         self._looked_at = 0.0
@@ -185,9 +190,7 @@ class HistoryProcess:
         if self._doubt is not None:
             return self._missing is None and self._settle(store, self._doubt)
         is_trimming = self._trim(store)
-        if not store.is_packed and not is_trimming:
-            store.pack()
-        elif self._later and not self._is_held_up:
+        if self._later and not self._is_held_up:
             self._take_later(store)
         elif self._is_held_up:
             self._search()
@@ -197,7 +200,7 @@ class HistoryProcess:
                 self._begin_search(store, self._asked[0])
                 self._asked.popleft()
             self._search()
-            return is_trimming or self._mend(store) or bool(self._searches or self._asked)
+            return is_trimming or self._tidy(store) | self._mend(store) or bool(self._searches or self._asked)
         return True
 
     def _trim(self, store: Store) -> bool:
@@ -209,6 +212,33 @@ class HistoryProcess:
         if _size_of(self._path) > self._limits.database_bytes >= store.file_bytes():
             store.checkpoint()
         return False
+
+    def _tidy(self, store: Store) -> bool:
+        """Take one step of work on the index. Returns whether there may be more to do."""
+        now = time.monotonic()
+        if now < self._tidies_at:
+            return False
+        self._tidies_at = now + _TIDY_AGAIN_S  # If the step fails, other work comes first.
+        if not store.is_packed:
+            store.pack()
+        elif store.is_converted or self._searches:
+            self._tidies_at = now
+            return False
+        elif self._limits.can_convert(store):
+            self._tell_of_conversion("the history of an earlier release is being converted")
+            if store.convert():
+                self._tell_of_conversion("the history is converted")
+        else:
+            fix = "raise max_bytes in [history], or free some space on the disk"
+            self._tell_of_conversion("the conversion of the history waits for room; nothing is lost", fix=fix)
+            return False
+        self._tidies_at = now
+        return True
+
+    def _tell_of_conversion(self, event: str, **details: int | str) -> None:
+        if event != self._conversion_notice:
+            self._conversion_notice = event
+            self._send(Notice(event, details))
 
     # The file.
 
@@ -242,7 +272,7 @@ class HistoryProcess:
     def _close(self) -> None:
         """Searches under way begin again in the next file."""
         for search in self._searches:
-            search.connection.close()
+            search.reader.close()
             self._asked.append(search.asked)
         self._searches.clear()
         self._stop_mending(0.0)
@@ -298,6 +328,8 @@ class HistoryProcess:
             self._hear(store, message, body)
         elif isinstance(message, Ask):
             self._asked.append(_Asked(message, time.monotonic()))
+        elif isinstance(message, Forget):
+            self._forget(message.number)
         elif isinstance(message, AgreedTime):
             self._limits.set_time(message.time)
         elif isinstance(message, Supply):
@@ -358,7 +390,7 @@ class HistoryProcess:
     def _take_supply(self, store: Store, missing: Missing, items: Items) -> None:
         try:
             found = decompress(items.items, items.item_count)
-        except (zlib.error, ValueError, IndexError):  # The page is damaged, and not this file.
+        except (ValueError, IndexError):  # The page is damaged, and not this file.
             found, items = [], Items(missing.up_to + 1, missing.up_to, 0, b"")
         is_next = items.complete_from <= missing.after + 1
         if self._doubt is not None:
@@ -456,9 +488,14 @@ class HistoryProcess:
     def _begin_search(self, store: Store, asked: _Asked) -> None:
         if time.monotonic() > asked.at + _GIVE_UP_S:
             return
-        connection = store.connect()
-        connection.execute("BEGIN")
-        self._searches.append(_Search(asked, answer(connection, asked.ask.question), connection))
+        reader = store.connect()
+        self._searches.append(_Search(asked, answer(reader, asked.ask.question), reader))
+
+    def _forget(self, number: int) -> None:
+        self._asked = deque(asked for asked in self._asked if asked.ask.number != number)
+        for search in [search for search in self._searches if search.asked.ask.number == number]:
+            self._searches.remove(search)
+            search.reader.close()
 
     def _search(self) -> None:
         """Each search has its turn."""
@@ -473,7 +510,7 @@ class HistoryProcess:
                 if now < search.asked.at + _GIVE_UP_S:
                     self._searches.append(search)
                     continue
-            search.connection.close()
+            search.reader.close()
 
 
 def _size_of(path: Path | str) -> int:

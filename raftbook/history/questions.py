@@ -4,40 +4,45 @@ Items are found by their place in the log, which is the same on all nodes. So a 
 page neither skips nor repeats anything while trades go on. A cursor is `(log index, count)`: the next page begins in
 that entry, after so many of the entry's answers.
 
-A search yields now and then, so that others have their turn.
+The index (sections.py) names the blocks that have answers, so a search reads hardly any others. It yields now
+and then, so that others have their turn.
 """
 
 from __future__ import annotations
 
-import heapq
-import zlib
 from bisect import bisect_right
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from functools import reduce
-from itertools import chain, groupby, islice, takewhile
+from itertools import chain, islice, starmap, takewhile
 from sqlite3 import Connection
 from typing import Final, Literal, NamedTuple, TypeVar
 
 import msgspec
+from isal.isal_zlib import crc32
 from msgspec import Struct
 
+from raftbook.history.conversion import large_blocks_with
 from raftbook.history.extent import Extent
-from raftbook.history.items import ACCEPTED, Place, decode_transfer, head_of, place_of
-from raftbook.history.store import CANDLE_COLUMNS, candle_from, compress, decompress, read_extent
+from raftbook.history.items import ACCEPTED, MARK_BEGINS, Place, decode_end, decode_transfer, head_of, place_of
+from raftbook.history.postings import ANYBODY, TRADES, TRANSFERS, class_of_ends, symbol_key
+from raftbook.history.sections import Blocks, Wanted, blocks_of_order, blocks_with
+from raftbook.history.selection import items_with
+from raftbook.history.store import CANDLE_COLUMNS, Reader, candle_from, compress, decompress, inflate, read_fresh
 from raftbook.market_data.candles import (
     CANDLE_INTERVALS,
     HOUR_NS,
     MINUTE_NS,
     Candle,
     Interval,
-    SymbolCandles,
     in_intervals,
     joined,
+    of_length,
 )
-from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
+from raftbook.market_data.minutes import minutes_of
+from raftbook.vocabulary.codes import NONE, ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, of_kind, split_events
-from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade
-from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, OrderStatus, Side
 
 _T = TypeVar("_T")
 Steps = Generator[None, None, _T]
@@ -189,9 +194,6 @@ class Checksum(Struct, frozen=True, array_like=True):
 
 # --- Searching --------------------------------------------------------------------------------------------------------
 
-_order_event_of: Final = msgspec.msgpack.Decoder(OrderEvent).decode
-_order_filled_of: Final = msgspec.msgpack.Decoder(OrderFilled).decode
-
 
 class _Found(NamedTuple):
     place: Place
@@ -199,15 +201,9 @@ class _Found(NamedTuple):
     note: int
 
 
-class _Range(NamedTuple):
-    """The blocks from `first` to `last` that a search needs, and whether it needs what is not in a block yet."""
+def _range_of(connection: Connection, question: Find) -> Blocks:
+    """The blocks that a search needs. If the last is MAX_INTEGER, it also needs what is not in a block yet."""
 
-    first: int
-    last: int
-    has_fresh: bool
-
-
-def _range_of(connection: Connection, question: Find) -> _Range:
     def block_at(column: str, least: int) -> int | None:
         """The first block with this value or a higher one."""
         sql = f"SELECT number FROM blocks WHERE {column} >= ? ORDER BY {column}, number LIMIT 1"  # noqa: S608
@@ -222,15 +218,14 @@ def _range_of(connection: Connection, question: Find) -> _Range:
         first.append(block_at("last_trade_id", question.from_trade_id))
     if question.to_time != MAX_INTEGER:
         last.append(block_at("last_time", question.to_time))
-    if question.order_id is not None:
-        first.append(_block_of_order(connection, question.order_id))
     if question.cursor is not None and question.newest_first:
         last.append(block_at("last_index", question.cursor[0] + 1))
     elif question.cursor is not None:
         first.append(block_at("last_index", question.cursor[0]))
-    known = [number for number in last if number is not None]
-    return _Range(
-        max(MAX_INTEGER if number is None else number for number in first), min(known, default=MAX_INTEGER), not known
+    return Blocks(
+        max(MAX_INTEGER if number is None else number for number in first),
+        min((number for number in last if number is not None), default=MAX_INTEGER),
+        question.newest_first,
     )
 
 
@@ -241,48 +236,58 @@ def _block_of_order(connection: Connection, order_id: int) -> int:
     return 0 if found is None else int(found[0])
 
 
-def _fresh(connection: Connection) -> Iterator[list[bytes]]:
-    for item_count, items in connection.execute("SELECT item_count, items FROM fresh ORDER BY number"):
-        yield split_events(items, item_count)
+def _block(connection: Connection, number: int, parts: list[bytes] | None = None) -> list[bytes]:
+    """No items if the block has been removed, or is newer than what the connection sees."""
+    row = connection.execute("SELECT items, item_count FROM blocks WHERE number = ?", (number,)).fetchone()
+    return [] if row is None else items_with(inflate(row[0]), row[1], parts)
 
 
-def _block(connection: Connection, number: int) -> list[bytes]:
-    item_count, items = connection.execute(
-        "SELECT item_count, items FROM blocks WHERE number = ?", (number,)
-    ).fetchone()
-    return decompress(items, item_count)
+def _wanted(question: Find) -> Wanted:
+    names = (ANYBODY,) if question.accounts is None else question.accounts
+    if question.what == "transfers":
+        return Wanted(names, NONE, (TRANSFERS,))
+    classes = [TRADES]
+    if question.what == "orders":
+        statuses = OrderStatus if question.statuses is None else question.statuses
+        sides = Side if question.side is None else (question.side,)
+        classes = [class_of_ends(status, side) for status in statuses for side in sides]
+    return Wanted(names, NONE if question.symbol is None else symbol_key(question.symbol), classes)
 
 
-def _block_numbers(connection: Connection, names: Sequence[str] | None, within: _Range, order: str) -> Iterator[int]:
-    """The blocks in which one of `names` occurs."""
-    limits = (within.first, within.last)
-    if names is None:
-        sql = f"SELECT number FROM blocks WHERE number BETWEEN ? AND ? ORDER BY number {order}"  # noqa: S608
-        return (number for (number,) in connection.execute(sql, limits))
-    sql = f"SELECT block FROM places WHERE name = ? AND block BETWEEN ? AND ? ORDER BY block {order}"  # noqa: S608
-    of_each = [connection.execute(sql, (name, *limits)) for name in names]
-    return (number for (number,), _ in groupby(heapq.merge(*of_each, reverse=order == "DESC")))
+def _block_numbers(reader: Reader, question: Find, within: Blocks) -> Iterator[int]:
+    """The blocks that can have answers."""
+    connection = reader.connection
+    if question.order_id is None:
+        small = blocks_with(connection, reader.newest, _wanted(question), within)
+    else:
+        accepted_in = _block_of_order(connection, question.order_id)
+        within = within._replace(first=max(within.first, accepted_in))
+        small = blocks_of_order(connection, reader.newest, question.order_id, accepted_in, within)
+    if not reader.has_large_blocks:
+        return small
+    large = large_blocks_with(connection, _names(question), within)
+    return chain(small, large) if within.newest_first else chain(large, small)
 
 
-def _pieces(connection: Connection, question: Find) -> Iterator[list[bytes]]:
+def _pieces(reader: Reader, question: Find) -> Iterator[list[bytes]]:
     """All items that can be wanted, in the order of the question. Those of a piece are in log order."""
-    within = _range_of(connection, question)
-    fresh = [*_fresh(connection)] if within.has_fresh else []
-    if question.newest_first:
-        yield from reversed(fresh)
-    for number in _block_numbers(connection, _names(question), within, "DESC" if question.newest_first else "ASC"):
-        yield _block(connection, number)
-    if not question.newest_first:
-        yield from fresh
+    within, parts = _range_of(reader.connection, question), _parts(question)
+    has_fresh = within.last == MAX_INTEGER
+    if has_fresh and question.newest_first:
+        yield read_fresh(reader.connection, parts)
+    for number in _block_numbers(reader, question, within):
+        yield _block(reader.connection, number, parts)
+    if has_fresh and not question.newest_first:
+        yield read_fresh(reader.connection, parts)
 
 
-def _find(connection: Connection, question: Find) -> Steps[Page]:
+def _find(reader: Reader, question: Find) -> Steps[Page]:
     select = _SELECTIONS[question.what]
     found: list[_Found] = []
     cursor = question.cursor
     at, passed = cursor or (None, 0)
     following = None
-    for items in _pieces(connection, question):
+    for items in _pieces(reader, question):
         for answer in _in_order(select(items, question), question):
             if answer.place.log_index == at and passed:
                 passed -= 1
@@ -291,17 +296,14 @@ def _find(connection: Connection, question: Find) -> Steps[Page]:
                 following = _cursor_after(found, cursor)
                 break
             found.append(answer)
-        if following is not None or (question.order_id is not None and _ends_order(items, question.order_id)):
+        if following is not None or _is_order_over(items, question):
             break
         yield
-    accepted = _AcceptanceTimes(connection) if question.what == "orders" else None
-    answers = [Answer(item, accepted.of(note) if accepted is not None else note) for _, item, note in found]
-    return Page(_complete_from(connection), answers, following)
-
-
-def _complete_from(connection: Connection) -> int:
-    (complete_from,) = connection.execute("SELECT complete_from FROM state").fetchone()
-    return int(complete_from)
+    if question.what == "orders":
+        answers = yield from _with_acceptances(reader, [(item, order_id) for _, item, order_id in found])
+    else:
+        answers = [Answer(item, note) for _, item, note in found]
+    return Page(reader.extent.complete_from, answers, following)
 
 
 def _in_order(answers: Iterator[_Found], question: Find) -> Iterator[_Found]:
@@ -329,36 +331,29 @@ def _names(question: Find) -> Sequence[str] | None:
     return None if question.symbol is None else (question.symbol,)
 
 
-def _filter(question: Find) -> Callable[[bytes], bool]:
-    """Whether an item may be wanted. It looks for the bytes of names and ids, since decoding takes longer."""
-    names = _names(question)
-    written = None if names is None else [encode_plain(name) for name in names]
-    order_id = b"" if question.order_id is None else encode_plain(question.order_id)
-
-    def may_match(item: bytes) -> bool:
-        return order_id in item and (written is None or any(name in item for name in written))
-
-    return may_match
+def _parts(question: Find) -> list[bytes] | None:
+    """One of these bytes occurs in every item that is wanted, and in the end of a wanted fill's order."""
+    values = _names(question) if question.order_id is None else (question.order_id,)
+    return None if values is None else [*map(encode_plain, values)]
 
 
-def _trades_in(items: Sequence[bytes], question: Find) -> Iterator[tuple[int, bytes, Trade]]:
+def _trades_in(items: list[bytes], question: Find) -> Iterator[tuple[int, bytes, Trade]]:
     """Those that may be wanted, whoever takes part, with their positions."""
-    may_match = _filter(question)
     for position, item in enumerate(items):
-        if kind_of(item) == TRADE and may_match(item):
+        if kind_of(item) == TRADE:
             trade = decode_trade(item)
             if trade.trade_id >= question.from_trade_id and question.symbol in (None, trade.symbol):
                 yield position, item, trade
 
 
-def _trades(items: Sequence[bytes], question: Find) -> Iterator[_Found]:
+def _trades(items: list[bytes], question: Find) -> Iterator[_Found]:
     accounts = question.accounts
     for _, item, trade in _trades_in(items, question):
         if accounts is None or trade.maker_account in accounts or trade.taker_account in accounts:
             yield _Found(Place(trade.log_index, trade.timestamp), item, 0)
 
 
-def _fills(items: Sequence[bytes], question: Find) -> Iterator[_Found]:
+def _fills(items: list[bytes], question: Find) -> Iterator[_Found]:
     accounts, order_id = question.accounts, question.order_id
     for position, item, trade in _trades_in(items, question):
         for note, account, own_id in (
@@ -373,17 +368,15 @@ def _fills(items: Sequence[bytes], question: Find) -> Iterator[_Found]:
 def _filled_after(items: Sequence[bytes], position: int) -> list[int]:
     """The orders that ended with the trade at `position`: at most two."""
     after = takewhile(lambda item: kind_of(item) == ORDER_FILLED, items[position + 1 : position + 3])
-    return [_order_filled_of(item).order.order_id for item in after]
+    return [decode_end(item).order.order_id for item in after]
 
 
-def _orders(items: Sequence[bytes], question: Find) -> Iterator[_Found]:
+def _orders(items: list[bytes], question: Find) -> Iterator[_Found]:
     accounts, symbol = question.accounts, question.symbol
-    may_match = _filter(question)
     for item in items:
-        kind = kind_of(item)
-        if kind not in (ORDER_FILLED, ORDER_CANCELED) or not may_match(item):
+        if kind_of(item) not in (ORDER_FILLED, ORDER_CANCELED):
             continue
-        event = _order_filled_of(item) if kind == ORDER_FILLED else _order_event_of(item)
+        event = decode_end(item)
         order = event.order
         if (
             (accounts is None or order.account in accounts)
@@ -395,7 +388,7 @@ def _orders(items: Sequence[bytes], question: Find) -> Iterator[_Found]:
             yield _Found(Place(event.log_index, event.timestamp), item, order.order_id)
 
 
-def _transfers(items: Sequence[bytes], question: Find) -> Iterator[_Found]:
+def _transfers(items: list[bytes], question: Find) -> Iterator[_Found]:
     accounts = question.accounts
     for item in items:
         if kind_of(item) == TRANSFERRED:
@@ -407,8 +400,14 @@ def _transfers(items: Sequence[bytes], question: Find) -> Iterator[_Found]:
 _SELECTIONS: Final = {"trades": _trades, "fills": _fills, "orders": _orders, "transfers": _transfers}
 
 
-def _ends_order(items: Sequence[bytes], order_id: int) -> bool:
-    return any(True for _ in _orders(items, Find("orders", 1, order_id=order_id)))
+def _is_order_over(items: list[bytes], question: Find) -> bool:
+    """Whether these items show that no later ones are wanted: the order ended, or is of another account or symbol."""
+    if question.order_id is None:
+        return False
+    anybody = Find(question.what, 0, order_id=question.order_id)
+    own = msgspec.structs.replace(anybody, accounts=question.accounts, symbol=question.symbol)
+    is_foreign = any(_fills(items, anybody)) and not any(_fills(items, own))
+    return is_foreign or any(_orders(items, anybody))
 
 
 class _AcceptanceTimes:
@@ -416,47 +415,76 @@ class _AcceptanceTimes:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._blocks: dict[int, tuple[list[int], list[int]]] = {}
-        self._fresh = _marks(chain.from_iterable(_fresh(connection)))
+        self._blocks: dict[int, list[bytes]] = {}
+        self._fresh = _marks(read_fresh(connection, [MARK_BEGINS]))
 
     def of(self, order_id: int) -> int:
         """In ns, 0 if it is not known."""
-        ids, times = self._fresh
-        if not ids or order_id < ids[0]:
+        marks = self._fresh
+        if not marks or order_id < _order_id_of(marks[0]):
             number = _block_of_order(self._connection, order_id)
             if number not in self._blocks:
-                self._blocks[number] = _marks(_block(self._connection, number) if number else ())
-            ids, times = self._blocks[number]
-        place = bisect_right(ids, order_id)
-        return times[place - 1] if place else 0
+                self._blocks[number] = _marks(_block(self._connection, number, [MARK_BEGINS]))
+            marks = self._blocks[number]
+        place = bisect_right(marks, order_id, key=_order_id_of)
+        return head_of(marks[place - 1]).timestamp if place else 0
 
 
-def _find_acceptances(connection: Connection, question: FindAcceptances) -> Steps[Acceptances]:
-    accepted = _AcceptanceTimes(connection)
+def _acceptance_times(reader: Reader, order_ids: Iterable[int]) -> Steps[list[int]]:
+    accepted = _AcceptanceTimes(reader.connection)
     times = []
-    for order_id in question.order_ids:
+    for order_id in order_ids:
         times.append(accepted.of(order_id))
         yield
-    return Acceptances(times)
+    return times
 
 
-def _find_ends(connection: Connection, question: FindEnds) -> Steps[Page]:
-    wanted = {*question.order_ids}
+def _with_acceptances(reader: Reader, ends: list[tuple[bytes, int]]) -> Steps[list[Answer]]:
+    """`ends` are items with the ids of their orders."""
+    times = yield from _acceptance_times(reader, (order_id for _, order_id in ends))
+    return [Answer(item, time) for (item, _), time in zip(ends, times, strict=True)]
+
+
+def _find_acceptances(reader: Reader, question: FindAcceptances) -> Steps[Acceptances]:
+    return Acceptances((yield from _acceptance_times(reader, question.order_ids)))
+
+
+def _find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
+    connection, wanted = reader.connection, {*question.order_ids}
     of_account = Find("orders", 0, accounts=(question.account,))
+    parts = _parts(of_account)
     ends: dict[int, bytes] = {}
-    for items in _pieces(connection, msgspec.structs.replace(of_account, order_id=min(wanted))):
-        ends |= {order_id: item for _, item, order_id in _orders(items, of_account) if order_id in wanted}
-        if len(ends) == len(wanted):
-            break
-        yield
-    accepted = _AcceptanceTimes(connection)
-    answers = [Answer(ends[order_id], accepted.of(order_id)) for order_id in sorted(ends)]
-    return Page(_complete_from(connection), answers)
+
+    def look_at(items: list[bytes]) -> None:
+        found = _orders(items, of_account)
+        ends.update((order_id, item) for _, item, order_id in found if order_id in wanted)
+
+    look_at(read_fresh(connection, parts))
+    for order_id in wanted:
+        if order_id not in ends:
+            # An order ends in the last of its blocks.
+            accepted_in = _block_of_order(connection, order_id)
+            within = Blocks(accepted_in, MAX_INTEGER, newest_first=True)
+            for number in islice(blocks_of_order(connection, reader.newest, order_id, accepted_in, within), 1):
+                look_at(_block(connection, number, parts))
+            yield
+    if reader.has_large_blocks and (rest := wanted - ends.keys()):
+        within = Blocks(_block_of_order(connection, min(rest)), MAX_INTEGER)
+        for number in large_blocks_with(connection, of_account.accounts, within):
+            look_at(_block(connection, number, parts))
+            if len(ends) == len(wanted):
+                break
+            yield
+    answers = yield from _with_acceptances(reader, [(ends[order_id], order_id) for order_id in sorted(ends)])
+    return Page(reader.extent.complete_from, answers)
 
 
-def _marks(items: Iterable[bytes]) -> tuple[list[int], list[int]]:
-    heads = [head_of(item) for item in items if kind_of(item) == ACCEPTED]
-    return [head.number or 0 for head in heads], [head.timestamp for head in heads]
+def _marks(items: list[bytes]) -> list[bytes]:
+    return of_kind(items, ACCEPTED)
+
+
+def _order_id_of(mark: bytes) -> int:
+    return head_of(mark).number or 0
 
 
 # --- Candles ----------------------------------------------------------------------------------------------------------
@@ -467,14 +495,14 @@ class _Stored:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        items = [*chain.from_iterable(_fresh(connection))]
-        self._fresh = SymbolCandles(map(decode_trade, of_kind(items, TRADE)))
+        self._fresh = minutes_of(map(decode_trade, of_kind(read_fresh(connection), TRADE)))
 
     def candles(
         self, symbol: str, interval: Interval, first: int, before: int, *, newest_first: bool = False
     ) -> Iterator[Candle]:
         """Those whose parts begin from `first` on and before `before`."""
-        fresh = [candle for candle in self._fresh.of_length(symbol, interval.part) if first <= candle.start < before]
+        parts = of_length(self._fresh.get(symbol, ()), interval.part)
+        fresh = [candle for candle in parts if first <= candle.start < before]
         sql = f"{_PARTS} {'DESC' if newest_first else 'ASC'}"
         stored = map(candle_from, self._connection.execute(sql, (symbol, interval.part, first, before)))
         parts = chain(reversed(fresh), stored) if newest_first else chain(stored, fresh)
@@ -488,10 +516,10 @@ _PARTS: Final = (
 _MINUTE, _HOUR, _DAY = (CANDLE_INTERVALS[name] for name in ("1m", "1h", "1d"))
 
 
-def _find_candles(connection: Connection, question: FindCandles) -> Steps[Candles]:
+def _find_candles(reader: Reader, question: FindCandles) -> Steps[Candles]:
     interval, newest_first = CANDLE_INTERVALS[question.interval], question.from_time is None
     before = min(interval.end_of(question.to_time - 1), MAX_INTEGER)  # The last candle has all its parts.
-    candles = _Stored(connection).candles(
+    candles = _Stored(reader.connection).candles(
         question.symbol, interval, question.from_time or 0, before, newest_first=newest_first
     )
     found: list[Candle] = []
@@ -501,24 +529,24 @@ def _find_candles(connection: Connection, question: FindCandles) -> Steps[Candle
             yield
     if newest_first:
         found.reverse()
-    return Candles(_known_from(connection), found)
+    return Candles(_known_from(reader), found)
 
 
-def _known_from(connection: Connection) -> int:
+def _known_from(reader: Reader) -> int:
     """The time from which on nothing is missing."""
-    complete_from = _complete_from(connection)
+    connection, complete_from = reader.connection, reader.extent.complete_from
     if not complete_from:
         return 0
     sql = "SELECT number FROM blocks WHERE last_index >= ? ORDER BY last_index, number LIMIT 1"
     block = connection.execute(sql, (complete_from,)).fetchone()
-    items = chain.from_iterable(_fresh(connection)) if block is None else _block(connection, block[0])
+    items = read_fresh(connection) if block is None else _block(connection, block[0])
     places = map(place_of, items)
     return next((place.timestamp for place in places if place.log_index >= complete_from), MAX_INTEGER)
 
 
-def _find_days(connection: Connection, question: FindDays) -> Steps[Days]:
+def _find_days(reader: Reader, question: FindDays) -> Steps[Days]:
     """The 24 hours end with the present minute. Whole hours are counted by hours."""
-    stored = _Stored(connection)
+    stored = _Stored(reader.connection)
     begin = question.time - question.time % MINUTE_NS + MINUTE_NS - DAY_NS
     first_hour = -(-begin // HOUR_NS) * HOUR_NS
     days = {}
@@ -539,7 +567,9 @@ def _find_days(connection: Connection, question: FindDays) -> Steps[Days]:
 
 def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
     """All items after this log index, in pieces that are not empty."""
-    for items in _pieces(connection, Find("trades", 0, cursor=(after + 1, 0))):
+    first = _range_of(connection, Find("trades", 0, cursor=(after + 1, 0))).first
+    rows = connection.execute("SELECT items, item_count FROM blocks WHERE number >= ? ORDER BY number", (first,))
+    for items in chain(starmap(decompress, rows), [read_fresh(connection)]):
         if rest := items[bisect_right(items, after, key=_index_of) :]:
             yield rest
 
@@ -548,10 +578,10 @@ def _index_of(item: bytes) -> int:
     return place_of(item).log_index
 
 
-def page_of_items(connection: Connection, after: int, up_to: int, offset: int) -> Steps[tuple[int, list[bytes]]]:
+def page_of_items(reader: Reader, after: int, up_to: int, offset: int) -> Steps[tuple[int, list[bytes]]]:
     """Returns the last complete log index of a page, and its items. Unlike FindItems, it reads across gaps."""
     found: list[bytes] = []
-    for items in _pieces_after(connection, after):
+    for items in _pieces_after(reader.connection, after):
         end = bisect_right(items, up_to, key=_index_of)
         found += items[offset:end]
         offset = max(0, offset - end)
@@ -563,36 +593,36 @@ def page_of_items(connection: Connection, after: int, up_to: int, offset: int) -
     return up_to, found
 
 
-def _find_items(connection: Connection, question: FindItems) -> Steps[Items]:
-    part = read_extent(connection).next_part(question.after)
+def _find_items(reader: Reader, question: FindItems) -> Steps[Items]:
+    part = reader.extent.next_part(question.after)
     complete_from = part.after + 1 if part.after else 0
     if part.after > question.after:
         return Items(complete_from, min(part.after, question.up_to), 0, compress([]))
     up_to = min(part.up_to, question.up_to)
-    through, items = yield from page_of_items(connection, question.after, up_to, question.offset)
+    through, items = yield from page_of_items(reader, question.after, up_to, question.offset)
     return Items(complete_from, through, len(items), compress(items))
 
 
-def _find_checksum(connection: Connection, question: FindChecksum) -> Steps[Checksum]:
-    part = read_extent(connection).next_part(question.after)
+def _find_checksum(reader: Reader, question: FindChecksum) -> Steps[Checksum]:
+    connection, part = reader.connection, reader.extent.next_part(question.after)
     if part.after > question.after:
         return Checksum(question.after, 0, 0)
     count = value = 0
     through = min(question.up_to, part.up_to)
     begins_at = question.after  # No item of the next block has a lower log index.
     sql = "SELECT last_index, item_count, items FROM blocks WHERE last_index > ? ORDER BY last_index, number"
-    blocks = ((*row[:2], zlib.decompress(row[2])) for row in connection.execute(sql, (question.after,)))
+    blocks = ((*row[:2], inflate(row[2])) for row in connection.execute(sql, (question.after,)))
     fresh = connection.execute("SELECT ?, item_count, items FROM fresh ORDER BY number", (MAX_INTEGER,))
     for last_index, item_count, raw in chain(blocks, fresh):
         if count >= CHECKSUM_ITEMS:
             through = min(through, begins_at)
         if question.after < begins_at and last_index <= through:
-            count, value = count + item_count, zlib.crc32(raw, value)  # It need not be split, which takes longer.
+            count, value = count + item_count, crc32(raw, value)  # It need not be split, which takes longer.
             begins_at = last_index
         else:
             items = split_events(raw, item_count)
             inside = [item for item in items if question.after < _index_of(item) <= through]
-            count, value = count + len(inside), zlib.crc32(b"".join(inside), value)
+            count, value = count + len(inside), crc32(b"".join(inside), value)
             begins_at = _index_of(items[-1])
         if begins_at > through:
             break
@@ -600,28 +630,28 @@ def _find_checksum(connection: Connection, question: FindChecksum) -> Steps[Chec
     return Checksum(through, count, value)
 
 
-def _find_extent(connection: Connection) -> Steps[Extent]:
+def _find_extent(reader: Reader) -> Steps[Extent]:
     yield
-    return read_extent(connection)
+    return reader.extent
 
 
-def answer(connection: Connection, question: Question) -> Steps[object]:
-    """Search in the history as it is now, whatever comes in meanwhile."""
+def answer(reader: Reader, question: Question) -> Steps[object]:
+    """Search in the history as `reader` sees it."""
     match question:
         case Find():
-            steps: Steps[object] = _find(connection, question)
+            steps: Steps[object] = _find(reader, question)
         case FindCandles():
-            steps = _find_candles(connection, question)
+            steps = _find_candles(reader, question)
         case FindDays():
-            steps = _find_days(connection, question)
+            steps = _find_days(reader, question)
         case FindAcceptances():
-            steps = _find_acceptances(connection, question)
+            steps = _find_acceptances(reader, question)
         case FindEnds():
-            steps = _find_ends(connection, question)
+            steps = _find_ends(reader, question)
         case FindItems():
-            steps = _find_items(connection, question)
+            steps = _find_items(reader, question)
         case FindChecksum():
-            steps = _find_checksum(connection, question)
+            steps = _find_checksum(reader, question)
         case FindExtent():
-            steps = _find_extent(connection)
+            steps = _find_extent(reader)
     return steps

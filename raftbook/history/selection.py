@@ -1,70 +1,255 @@
-"""Finds the items among events, and the names in items. It reads only the fields that it needs. Pure."""
+"""Finds the items among events, and reads the fields that the history needs of them. Pure.
+
+Bytes are read in two ways. Compiled, a walk from field to field takes a fifth of msgspec's time. Interpreted, it takes
+five times as long. So each function that reads has both ways, and tests compare them.
+"""
 
 from __future__ import annotations
 
-from typing import Final
+from bisect import bisect_right
+from itertools import accumulate
+from typing import TYPE_CHECKING, Final, final
 
-from raftbook.history.items import ACCEPTED, decode_transfer, trade_id_of
-from raftbook.vocabulary.codes import NONE, ORDER_ACCEPTED, ORDER_CANCELED, TRADE, TRANSFERRED
+from msgspec import DecodeError
+
+from raftbook.history.items import ACCEPTED, decode_end, decode_end_id, head_of, split_raw
+from raftbook.vocabulary.codes import BUY, NONE, ORDER_ACCEPTED, ORDER_CANCELED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import (
+    SHORT_ARRAY,
     TRUE,
+    after_fields,
+    array_head,
+    decode_trade,
     encode_plain,
     field_at,
     integer_at,
-    kind_of,
-    of_kind,
     split_events,
     text_at,
 )
-from raftbook.vocabulary.events import Trade
 
-# The places of fields in an OrderEvent, an OrderFilled and an OrderState.
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+walks: bool = not __file__.endswith((".py", ".pyc"))
+
+# The places of fields in an OrderEvent, an OrderFilled and a Trade.
 _SYMBOL: Final = 1
-_SEQUENCE: Final = 2
-_LOG_INDEX: Final = 3
+_NUMBER: Final = 2
 _TIMESTAMP: Final = 4
 _ORDER: Final = 5
-_FILLED_BY: Final = 2
-_ACCOUNT: Final = 2
+_FROM_SIDE_TO_STATUS: Final = 9
+"""In an OrderState."""
+
+# The first bytes of values in MessagePack.
+_SHORT_TEXT: Final = 0xA0
+_NIL: Final = 0xC0
+_BYTES_8: Final = 0xC4
+_UNSIGNED_8: Final = 0xCC
+_SIGNED_64: Final = 0xD3
+_TEXT_8: Final = 0xD9
+_ARRAY_16: Final = 0xDC
+_ARRAY_32: Final = 0xDD
+
+
+def _end_of(raw: bytes, at: i64) -> i64:
+    """Where the value ends that begins at `at`. Events have no maps and no floats."""
+    count: i64 = 1
+    while count > 0:
+        count -= 1
+        first: i64 = raw[at]
+        at += 1
+        if first < SHORT_ARRAY:
+            continue
+        if first < _SHORT_TEXT:
+            count += first - SHORT_ARRAY
+        elif first < _NIL:
+            at += first - _SHORT_TEXT
+        elif _UNSIGNED_8 <= first <= _SIGNED_64:
+            at += 1 << (first & 3)
+        elif _BYTES_8 <= first <= _ARRAY_32:
+            is_array = first >= _ARRAY_16
+            narrowest: i64 = _ARRAY_16 - 1 if is_array else _TEXT_8 if first >= _TEXT_8 else _BYTES_8
+            size: i64 = 0
+            end = at + (1 << first - narrowest)  # The length takes 1, 2 or 4 bytes.
+            while at < end:
+                size = size << 8 | raw[at]
+                at += 1
+            if is_array:
+                count += size
+            else:
+                at += size
+    return at
+
+
+def _borders(raw: bytes, count: i64) -> list[int]:
+    """Where each of `count` events begins, and where the last one ends."""
+    borders = [0]
+    if walks:
+        at: i64 = 0
+        while count > 0:
+            count -= 1
+            at = _end_of(raw, at)
+            borders.append(at)
+    else:
+        borders += accumulate(map(len, split_raw(array_head(count) + raw)))
+    return borders
+
+
+@final
+class Fields:
+    """What was read last. Each method sets the fields that it names."""
+
+    __slots__ = (
+        "account",
+        "is_bought",
+        "log_index",
+        "maker_account",
+        "maker_order_id",
+        "number",
+        "order_id",
+        "price",
+        "quantity",
+        "side",
+        "status",
+        "symbol",
+        "timestamp",
+        "trade_id",
+    )
+
+    def __init__(self) -> None:
+        self.symbol = self.account = self.maker_account = ""
+        self.number: i64 = NONE
+        self.log_index: i64 = 0
+        self.timestamp: i64 = 0
+        self.trade_id: i64 = 0
+        self.price: i64 = 0
+        self.quantity: i64 = 0
+        self.order_id: i64 = 0
+        self.maker_order_id: i64 = 0
+        self.side: i64 = 0
+        self.status: i64 = 0
+        self.is_bought = False
+
+    def read_head(self, raw: bytes, begin: i64, end: i64) -> None:
+        """`number` and `log_index` of an event about an order."""
+        if walks:
+            at = field_at(raw, _NUMBER, begin)
+            self.number, self.log_index = integer_at(raw, at), integer_at(raw, after_fields(raw, at, 1))
+        else:
+            head = head_of(raw[begin:end])
+            self.number, self.log_index = NONE if head.number is None else head.number, head.log_index
+
+    def read_order(self, item: bytes) -> None:
+        """`timestamp`, `symbol`, `order_id`, `account`, `side` and `status` of an event about an order."""
+        if walks:
+            at = field_at(item, _TIMESTAMP)
+            self.timestamp = integer_at(item, at)
+            at = field_at(item, 0, after_fields(item, at, 1))
+            self.order_id = integer_at(item, at)
+            at = after_fields(item, at, 2)
+            self.account = text_at(item, at).decode()
+            at = after_fields(item, at, 1)
+            self.symbol = text_at(item, at).decode()
+            at = after_fields(item, at, 1)
+            self.side, self.status = item[at], item[after_fields(item, at, _FROM_SIDE_TO_STATUS)]
+        else:
+            end = decode_end(item)
+            order = end.order
+            self.timestamp, self.order_id, self.account = end.timestamp, order.order_id, order.account
+            self.symbol, self.side, self.status = order.symbol, order.side, order.status
+
+    def read_trade(self, item: bytes) -> None:
+        """All but `number`, `log_index` and `status`. `order_id`, `account` and `side` are the taker's."""
+        if walks:
+            at = field_at(item, _SYMBOL)
+            self.symbol = text_at(item, at).decode()
+            at = after_fields(item, at, _TIMESTAMP - _SYMBOL)
+            self.timestamp = integer_at(item, at)
+            at = after_fields(item, at, 1)
+            self.trade_id = integer_at(item, at)
+            at = after_fields(item, at, 1)
+            self.price = integer_at(item, at)
+            at = after_fields(item, at, 1)
+            self.quantity = integer_at(item, at)
+            at = after_fields(item, at, 1)
+            self.maker_order_id = integer_at(item, at)
+            at = after_fields(item, at, 2)
+            self.maker_account = text_at(item, at).decode()
+            at = after_fields(item, at, 1)
+            self.order_id = integer_at(item, at)
+            at = after_fields(item, at, 2)
+            self.account = text_at(item, at).decode()
+            at = after_fields(item, at, 1)
+            self.side = item[at]
+            self.is_bought = self.side == BUY and (at + 1 == len(item) or item[at + 1] != TRUE)
+        else:
+            trade = decode_trade(item)
+            self.symbol, self.timestamp, self.trade_id = trade.symbol, trade.timestamp, trade.trade_id
+            self.price, self.quantity, self.side = trade.price, trade.quantity, int(trade.taker_side)
+            self.maker_order_id, self.maker_account = trade.maker_order_id, trade.maker_account
+            self.order_id, self.account = trade.taker_order_id, trade.taker_account
+            self.is_bought = self.side == BUY and not trade.auction
+
+
+def order_id_in(item: bytes) -> i64:
+    """The id of the order in an OrderEvent or an OrderFilled."""
+    if walks:
+        return integer_at(item, field_at(item, 0, field_at(item, _ORDER)))
+    return decode_end_id(item).order.order_id
 
 
 def items_of(events: bytes, event_count: int, filled_orders: bytes, filled_count: int) -> list[bytes]:
     """The items of some entries, whose `events` and `filled` stand one after the other here. O(size)."""
-    filled = split_events(filled_orders, filled_count)[::-1]
+    fields = Fields()
+    filled = _borders(filled_orders, filled_count)
+    filled_by: list[int] = []
+    for place in range(filled_count):
+        fields.read_head(filled_orders, filled[place], filled[place + 1])
+        filled_by.append(fields.number)
+    filled_by.append(NONE)
     items: list[bytes] = []
-    trade_id = accepted_at = 0
-    for event in split_events(events, event_count):
-        kind = kind_of(event)
-        if kind == TRADE:
-            items.append(event)
-            trade_id = trade_id + 1 if trade_id else trade_id_of(event)  # They have no gaps.
-            while filled and _number(filled[-1], _FILLED_BY) == trade_id:
-                items.append(filled.pop())
-        elif kind == ORDER_ACCEPTED:
-            # Without a sequence, it answers a repetition.
-            if _number(event, _LOG_INDEX) != accepted_at and _number(event, _SEQUENCE) != NONE:
-                accepted_at = _number(event, _LOG_INDEX)
-                order_id = integer_at(event, field_at(event, 0, field_at(event, _ORDER)))
-                items.append(encode_plain((ACCEPTED, None, order_id, accepted_at, _number(event, _TIMESTAMP))))
-        elif kind == ORDER_CANCELED or (kind == TRANSFERRED and event[-1] != TRUE):  # TRUE marks a repetition.
-            items.append(event)
-    assert not filled, "an order was filled without a trade"
+    place = 0
+    trade_id: i64 = 0
+    accepted_at: i64 = 0
+    begin: i64 = 0
+    for end in _borders(events, event_count)[1:]:
+        kind: i64 = events[begin + 3] if events[begin] == _ARRAY_16 else events[begin + 1]
+        if kind == ORDER_ACCEPTED:
+            fields.read_head(events, begin, end)
+            if fields.log_index != accepted_at and fields.number != NONE:  # Without a sequence, it is a repetition.
+                accepted_at = fields.log_index
+                fields.read_order(events[begin:end])
+                items.append(encode_plain((ACCEPTED, None, fields.order_id, accepted_at, fields.timestamp)))
+        elif kind == TRADE:
+            items.append(events[begin:end])
+            if not trade_id:
+                fields.read_trade(items[-1])
+            trade_id = trade_id + 1 if trade_id else fields.trade_id  # They have no gaps.
+            while filled_by[place] == trade_id:
+                items.append(filled_orders[filled[place] : filled[place + 1]])
+                place += 1
+        elif kind == ORDER_CANCELED or (kind == TRANSFERRED and events[end - 1] != TRUE):  # TRUE marks a repetition.
+            items.append(events[begin:end])
+        begin = end
+    assert place == filled_count, "an order was filled without a trade"
     return items
 
 
-def names_in(items: list[bytes], trades: list[Trade]) -> set[str]:
-    """The accounts and symbols that the items are about. `trades` are those among them, decoded.
-
-    An order that was filled has the names of its trade.
-    """
-    names = {name for trade in trades for name in (trade.symbol, trade.maker_account, trade.taker_account)}
-    for event in of_kind(items, ORDER_CANCELED):
-        names.add(text_at(event, field_at(event, _SYMBOL)).decode())
-        names.add(text_at(event, field_at(event, _ACCOUNT, field_at(event, _ORDER))).decode())
-    for transfer in map(decode_transfer, of_kind(items, TRANSFERRED)):
-        names.update((transfer.account, transfer.to_account or transfer.account))
-    return names
-
-
-def _number(event: bytes, place: int) -> int:
-    return integer_at(event, field_at(event, place))
+def items_with(raw: bytes, count: int, parts: list[bytes] | None) -> list[bytes]:
+    """Those of `count` items that may contain one of the `parts`; with None, all. It is faster than to decode them."""
+    if parts is None:
+        return split_events(raw, count)
+    try:
+        borders = _borders(raw, count)
+    except IndexError:
+        borders = [NONE]
+    if borders[-1] != len(raw):
+        raise DecodeError(f"these bytes are not {count} items")
+    found: set[int] = set()
+    for part in parts:
+        at = raw.find(part)
+        while at >= 0:
+            following = bisect_right(borders, at)
+            found.add(following)
+            at = raw.find(part, borders[following])
+    return [raw[borders[following - 1] : borders[following]] for following in sorted(found)]

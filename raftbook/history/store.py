@@ -1,48 +1,54 @@
 """The history as a file: an SQLite database that grows at its end, and shrinks at its beginning.
 
-What comes in stands in `fresh` first. When there is enough of it, it is packed into a block of some thousand items:
-compressed, the accounts and symbols that occur in it are noted in `places`, and its trades are added to the candles.
-So it costs little to take something in, and the rest can wait while the machine is busy. A trade and the orders that it
-ends take 50 to 100 bytes.
+Items are kept in small compressed blocks, so that a search unpacks little more than it wants. When a block is made, the
+index notes what is in it (sections.py), and its trades are added to the candles. The newest items, which are too few
+for a block, stand in `fresh`.
 
-The file is derived from the log. It can be deleted, and is then fetched from other nodes.
-
-Earlier releases use the same file after a rollback. They do not know the tables `extent` and `marks`, and leave them as
-they are.
+The file is derived from the log. It can be deleted, and is then fetched from other nodes. conversion.py says what
+happens to the files of earlier releases.
 """
 
 from __future__ import annotations
 
 import sqlite3
-import zlib
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import reduce
-from itertools import chain, pairwise
+from itertools import chain, pairwise, takewhile
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
 import msgspec
+from isal import isal_zlib
 
 from raftbook.errors import SequenceGapError
+from raftbook.history import conversion, sections
+from raftbook.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
 from raftbook.history.extent import Extent, Span
 from raftbook.history.items import ACCEPTED, Place, head_of, place_of, trade_id_of
-from raftbook.history.selection import names_in
-from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, SymbolCandles, joined
+from raftbook.history.postings import Postings
+from raftbook.history.selection import items_with
+from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length
+from raftbook.market_data.minutes import Minutes, minutes_of
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind, split_events
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import MAX_INTEGER
 
-ITEMS_PER_BLOCK: Final = 4096
-_COMPRESSION: Final = 1
-"""Level 6 takes three times as long, and saves a fifth."""
+ITEMS_PER_BLOCK: Final = 64
+BLOCKS_REMOVED_AT_ONCE: Final = 64
+BLOCKS_CONVERTED_AT_ONCE: Final = 4
+"""These are large blocks. Questions wait for one such step."""
+_FASTEST: Final = 0
+_SMALLER: Final = 1
+"""Levels of isal. The second takes almost three times as long, and saves a fifth."""
 CHECKPOINT_BYTES: Final = 32 << 20
 """Each checkpoint syncs the disk, which the log needs as well."""
+_PAGE_BYTES: Final = 8_192
+"""A block takes about 2,000 bytes, and the rest of a page is lost if the next one does not fit."""
 _CACHE_KIB: Final = 16_384
-"""The accounts of a block are noted in many places of the file."""
 _BUSY_MS: Final = 1_000
 _INCREMENTAL: Final = 2
 """The value of `auto_vacuum` in a file that can give free pages back to the disk."""
@@ -50,7 +56,7 @@ _VERSION: Final = 1
 
 CANDLE_COLUMNS: Final = ", ".join(Candle._fields)
 _TABLES: Final = """
-CREATE TABLE IF NOT EXISTS state (last_index, complete_from, last_trade_id, digest);
+CREATE TABLE IF NOT EXISTS head (last_index, complete_from, last_trade_id, digest);
 CREATE TABLE IF NOT EXISTS extent (extent);
 CREATE TABLE IF NOT EXISTS marks (log_index INTEGER PRIMARY KEY, digest);
 CREATE TABLE IF NOT EXISTS fresh (number INTEGER PRIMARY KEY, item_count, items);
@@ -61,7 +67,6 @@ CREATE INDEX IF NOT EXISTS blocks_by_index ON blocks (last_index);
 CREATE INDEX IF NOT EXISTS blocks_by_time ON blocks (last_time);
 CREATE INDEX IF NOT EXISTS blocks_by_trade ON blocks (last_trade_id);
 CREATE INDEX IF NOT EXISTS blocks_by_order ON blocks (first_order_id);
-CREATE TABLE IF NOT EXISTS places (name TEXT, block INTEGER, PRIMARY KEY (name, block)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS candles (
     symbol TEXT, length INTEGER, {candle}, PRIMARY KEY (symbol, length, start)
 ) WITHOUT ROWID;
@@ -73,12 +78,21 @@ _CANDLES_FROM: Final = (
 _SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?{', ?' * len(Candle._fields)})"  # noqa: S608
 
 
-def compress(items: Sequence[bytes]) -> bytes:
-    return zlib.compress(b"".join(items), _COMPRESSION)
+def compress(items: Sequence[bytes], level: int = _SMALLER) -> bytes:
+    """In the format of zlib, which all releases read."""
+    return isal_zlib.compress(b"".join(items), level)
+
+
+def inflate(raw: bytes) -> bytes:
+    """The items, one after the other. ValueError if they are damaged."""
+    try:
+        return isal_zlib.decompress(raw)
+    except isal_zlib.error as error:  # type: ignore[misc]  # Its stub takes the class for an instance.
+        raise msgspec.DecodeError(f"a block cannot be unpacked: {error}") from error
 
 
 def decompress(raw: bytes, item_count: int) -> list[bytes]:
-    return split_events(zlib.decompress(raw), item_count)
+    return split_events(inflate(raw), item_count)
 
 
 def candle_from(row: Sequence[int | str]) -> Candle:
@@ -87,7 +101,7 @@ def candle_from(row: Sequence[int | str]) -> Candle:
 
 
 class DamagedFileError(Exception):
-    """The file is no history of this version and of this log, or parts of it are not what was written."""
+    """The file is no history of this log, or parts of it are not what was written."""
 
 
 @contextmanager
@@ -95,7 +109,7 @@ def refusing_damage() -> Iterator[None]:
     """Raises DamagedFileError for whatever shows that a file is damaged."""
     try:
         yield
-    except (zlib.error, msgspec.DecodeError, SequenceGapError) as error:
+    except (msgspec.DecodeError, SequenceGapError) as error:
         raise DamagedFileError(str(error)) from error
     except sqlite3.DatabaseError as error:
         if type(error) is sqlite3.DatabaseError:  # Its subclasses have other causes.
@@ -103,9 +117,15 @@ def refusing_damage() -> Iterator[None]:
         raise
 
 
+def _read_head(connection: sqlite3.Connection) -> tuple[int, int, int | None, bytes]:
+    """The last log index, `complete_from`, the last trade id and the digest."""
+    sql = f"SELECT last_index, complete_from, last_trade_id, digest FROM {conversion.head_table(connection)}"  # noqa: S608
+    return connection.execute(sql).fetchone() or (0, 0, 0, b"")
+
+
 def read_extent(connection: sqlite3.Connection) -> Extent:
     """Which log indexes the history covers. It also reads the file of an earlier release, which has no `extent`."""
-    index, complete_from = connection.execute("SELECT last_index, complete_from FROM state").fetchone() or (0, 0)
+    index, complete_from = _read_head(connection)[:2]
     has_table = connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'extent'").fetchone()
     row = has_table and connection.execute("SELECT extent FROM extent").fetchone()
     written = msgspec.msgpack.decode(row[0], type=Extent) if row else Extent()
@@ -117,8 +137,7 @@ def read_extent(connection: sqlite3.Connection) -> Extent:
 
 def read_digest(connection: sqlite3.Connection) -> bytes:
     """The digest chain at the end of the history. Empty if it is not known."""
-    (digest,) = connection.execute("SELECT digest FROM state").fetchone() or (b"",)
-    return bytes(digest)
+    return bytes(_read_head(connection)[-1])
 
 
 class _State(NamedTuple):
@@ -134,6 +153,35 @@ def _trades_in(items: list[bytes]) -> list[Trade]:
 
 def _first_order_id(items: list[bytes]) -> int | None:
     return next((head_of(item).number for item in items if kind_of(item) == ACCEPTED), None)
+
+
+def _in_blocks(items: list[bytes]) -> tuple[list[list[bytes]], list[bytes]]:
+    """Returns whole blocks, and the rest."""
+    blocks, begin = [], 0
+    while (end := begin + ITEMS_PER_BLOCK) <= len(items):
+        while end < len(items) and kind_of(items[end]) == ORDER_FILLED:
+            end += 1  # It stays with its trade.
+        blocks.append(items[begin:end])
+        begin = end
+    return blocks, items[begin:]
+
+
+def read_fresh(connection: sqlite3.Connection, parts: list[bytes] | None = None) -> list[bytes]:
+    """The items that are in no block yet. `parts` is as in `items_with`."""
+    rows = connection.execute("SELECT items, item_count FROM fresh ORDER BY number")
+    return [item for raw, count in rows for item in items_with(raw, count, parts)]
+
+
+class Reader(NamedTuple):
+    """The history as it was at one moment. `newest` may get more blocks, which `connection` does not see."""
+
+    connection: sqlite3.Connection
+    extent: Extent
+    newest: Postings
+    has_large_blocks: bool
+
+    def close(self) -> None:
+        self.connection.close()
 
 
 class Store:
@@ -161,24 +209,27 @@ class Store:
     def _open(self, checkpoint_bytes: int) -> None:
         connection, version = self._connection, self._figure("user_version")
         if version not in (0, _VERSION):
-            raise DamagedFileError(f"version {version} of the history is not known")
+            raise sqlite3.OperationalError(
+                f"this release does not know version {version} of the history; upgrade again, or move the file away "
+                "to get the history from other nodes"
+            )
+        connection.execute(f"PRAGMA page_size={_PAGE_BYTES}")  # A file that exists keeps its own.
         connection.executescript(
             f"PRAGMA auto_vacuum={_INCREMENTAL}; PRAGMA journal_mode=WAL; PRAGMA secure_delete=OFF;"
             f"PRAGMA synchronous={'NORMAL' if self._is_durable else 'OFF'}; PRAGMA cache_size=-{_CACHE_KIB};"
             f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self._figure('page_size')};"
-            f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION}; {_TABLES} COMMIT;"
+            f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION};"
+            f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} COMMIT;"
         )
         with self._transaction():
-            if connection.execute("SELECT * FROM state").fetchone() is None:
-                connection.execute("INSERT INTO state VALUES (0, 0, 0, x'')")
+            if connection.execute("SELECT * FROM head").fetchone() is None:
+                connection.execute("INSERT INTO head VALUES (0, 0, 0, x'')")
             if connection.execute("SELECT * FROM extent").fetchone() is None:
                 connection.execute("INSERT INTO extent VALUES (?)", (msgspec.msgpack.encode(Extent()),))
-        last_trade_id, digest = connection.execute("SELECT last_trade_id, digest FROM state").fetchone()
-        self._state = _State(read_extent(connection), last_trade_id, digest)
-        self._count_fresh()
-
-    def _count_fresh(self) -> None:
-        (self._fresh_count,) = self._connection.execute("SELECT ifnull(sum(item_count), 0) FROM fresh").fetchone()
+        self._state = _State(read_extent(connection), *_read_head(connection)[2:])
+        self._newest: Postings | None = None
+        """The index of the blocks after the last section. None if it must be made anew from these blocks."""
+        self._is_packed = False
 
     @property
     def extent(self) -> Extent:
@@ -197,14 +248,18 @@ class Store:
     def close(self) -> None:
         self._connection.close()
 
-    def connect(self) -> sqlite3.Connection:
-        """Another connection, which only reads. A transaction there sees what was there when it began.
-
-        A store in memory has only one.
-        """
+    def connect(self) -> Reader:
+        """The history as it is now, whatever comes in later. A store in memory has only one connection for all."""
+        newest, has_large_blocks = self._postings(), not self.is_converted
         if self._path == ":memory:":
-            return self._connection
-        return sqlite3.connect(f"file:{quote(self._path)}?mode=ro", uri=True, isolation_level=None)
+            return Reader(self._connection, self.extent, newest, has_large_blocks)
+        connection = sqlite3.connect(f"file:{quote(self._path)}?mode=ro", uri=True, isolation_level=None)
+        try:
+            connection.executescript("BEGIN; SELECT * FROM head")  # The first read fixes the moment.
+        except BaseException:
+            connection.close()
+            raise
+        return Reader(connection, self.extent, newest, has_large_blocks)
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -213,6 +268,7 @@ class Store:
             yield self._connection
             self._connection.execute("COMMIT")
         except BaseException:
+            self._newest = None
             if self._connection.in_transaction:
                 self._connection.execute("ROLLBACK")
             raise
@@ -223,7 +279,7 @@ class Store:
         extent = state.extent
         with self._transaction() as connection:
             yield connection
-            sql = "UPDATE state SET last_index = ?, complete_from = ?, last_trade_id = ?, digest = ?"
+            sql = "UPDATE head SET last_index = ?, complete_from = ?, last_trade_id = ?, digest = ?"
             connection.execute(sql, (extent.index, extent.complete_from, state.last_trade_id, state.digest))
             if (extent.removed_up_to, extent.gaps) != (self.extent.removed_up_to, self.extent.gaps):
                 connection.execute("UPDATE extent SET extent = ?", (msgspec.msgpack.encode(extent),))
@@ -269,12 +325,10 @@ class Store:
 
     def _append(self, items: Sequence[bytes], state: _State) -> None:
         with self._changing(state):
-            self._add_fresh(items)
-        self._fresh_count += len(items)
-
-    def _add_fresh(self, items: Sequence[bytes]) -> None:
-        if items:
-            self._connection.execute("INSERT INTO fresh VALUES (NULL, ?, ?)", (len(items), b"".join(items)))
+            if items:
+                blocks, rest = _in_blocks([*read_fresh(self._connection), *items])
+                self._add_blocks(blocks)
+                self._replace_fresh(rest)
 
     def mark(self, index: int, digest: bytes) -> None:
         """Note that the history up to `index` is that of the log whose digest chain is `digest` there."""
@@ -300,59 +354,96 @@ class Store:
                 f"PRAGMA synchronous=FULL; PRAGMA user_version={_VERSION}; PRAGMA synchronous=NORMAL;"
             )
 
-    # Blocks.
+    # Blocks and their index.
+
+    def _add_blocks(self, blocks: list[list[bytes]]) -> None:
+        minutes = Minutes()
+        while blocks:
+            newest = self._postings()
+            room = sections.BLOCKS_PER_SECTION - newest.block_count
+            self._insert_blocks(newest, blocks[:room], minutes)
+            blocks = blocks[room:]
+            if newest.block_count >= sections.BLOCKS_PER_SECTION:
+                self._newest = None
+                # If the limits have removed most of its blocks, it is made anew without them. So a small file has a
+                # small index.
+                if self._first_block() <= newest.first + newest.block_count // 2:
+                    sections.add_section(self._connection, newest)
+                    self._is_packed = False
+        for symbol, candles in minutes.candles().items():
+            for length in KEPT:
+                self._add_candles(symbol, length, [*of_length(candles, length)])
+
+    def _insert_blocks(self, postings: Postings, blocks: list[list[bytes]], minutes: Minutes) -> None:
+        """Write the next blocks of `postings`, and add their trades to `minutes`."""
+        sql = "SELECT last_trade_id FROM blocks WHERE number < ? ORDER BY number DESC LIMIT 1"
+        (trade_id,) = self._connection.execute(sql, (postings.first + postings.block_count,)).fetchone() or (0,)
+        # A file that an earlier release began has smaller pages. Two blocks are to fit into each.
+        level = _FASTEST if self._figure("page_size") >= _PAGE_BYTES else _SMALLER
+        rows = []
+        for number, items in enumerate(blocks, postings.first + postings.block_count):
+            try:
+                first_order_id = postings.add_block(items, minutes)
+            except (IndexError, UnicodeDecodeError) as error:  # Unlike blocks, fresh items have no checksum.
+                raise DamagedFileError(f"an item cannot be read: {error}") from error
+            trade_id = postings.last_trade_id or trade_id
+            rows.append((number, *place_of(items[-1]), trade_id, first_order_id, len(items), compress(items, level)))
+        self._connection.executemany("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", rows)
+
+    def _postings(self) -> Postings:
+        if self._newest is None:
+            after = max(sections.last_in_sections(self._connection), FIRST_NEW_BLOCK - 1)
+            (first,) = self._connection.execute("SELECT min(number) FROM blocks WHERE number > ?", (after,)).fetchone()
+            newest = Postings(first or after + 1)
+            for _, items in self._blocks("WHERE number > ? ORDER BY number", after):
+                newest.add_block(items, Minutes())
+            self._newest = newest
+        return self._newest
+
+    def _first_block(self) -> int:
+        (first,) = self._connection.execute("SELECT ifnull(min(number), ?) FROM blocks", (MAX_INTEGER,)).fetchone()
+        return int(first)
 
     @property
     def is_packed(self) -> bool:
-        """Whether there is not enough for another block."""
-        return bool(self._fresh_count < ITEMS_PER_BLOCK)
+        """Whether `pack` has nothing to do. Answers do not depend on it."""
+        return self._is_packed
 
     def pack(self) -> None:
-        """Make blocks of the oldest items, if there are enough. O(items of a block, items taken in at once)."""
-        if self.is_packed:
-            return
-        items: list[bytes] = []
-        packed = last = 0
+        """Take one short step to join the sections of the index, which keeps searches fast."""
+        if not self._is_packed:
+            with self._transaction() as connection:
+                has_grown = sections.grow_tree(connection)
+            self._is_packed = not has_grown
+
+    @property
+    def is_converted(self) -> bool:
+        """False while the file has blocks of an earlier release."""
+        return not conversion.has_large_blocks(self._connection)
+
+    def convert(self) -> bool:
+        """Replace the newest few large blocks by small ones. Returns whether these were the last."""
         with self._transaction() as connection:
-            for number, item_count, raw in connection.execute("SELECT * FROM fresh ORDER BY number"):
-                last = number
-                items += split_events(raw, item_count)
-                if len(items) >= ITEMS_PER_BLOCK:
-                    break
-            while len(items) - packed >= ITEMS_PER_BLOCK:
-                end = packed + ITEMS_PER_BLOCK
-                while end < len(items) and kind_of(items[end]) == ORDER_FILLED:
-                    end += 1  # It stays with its trade.
-                self._add_block(items[packed:end])
-                packed = end
-            connection.execute("DELETE FROM fresh WHERE number <= ?", (last,))
-            if rest := items[packed:]:
-                connection.execute("INSERT INTO fresh VALUES (?, ?, ?)", (last, len(rest), b"".join(rest)))
-        self._fresh_count -= packed
+            items: list[bytes] = []
+            newest_large = "WHERE number <= ? ORDER BY number DESC LIMIT ?"
+            for number, large in self._blocks(newest_large, LAST_LARGE_BLOCK, BLOCKS_CONVERTED_AT_ONCE):
+                conversion.forget_large_block(connection, number, large)
+                items[:0] = large
+            blocks, rest = _in_blocks(items)
+            blocks += [rest] if rest else []
+            sql = "SELECT min(?, ifnull(min(number), ?1)) FROM blocks WHERE number > ?"
+            (end,) = connection.execute(sql, (FIRST_NEW_BLOCK, LAST_LARGE_BLOCK)).fetchone()
+            postings = Postings(end - len(blocks))
+            self._insert_blocks(postings, blocks, Minutes())  # The candles have these trades already.
+            sections.add_section(connection, postings)
+        self._is_packed = False
+        return self.is_converted
 
-    def _add_block(self, items: list[bytes]) -> None:
-        trades = _trades_in(items)
-        trade_id = trades[-1].trade_id if trades else None
-        try:
-            names = names_in(items, trades)
-        except (IndexError, UnicodeDecodeError) as error:  # Unlike blocks, fresh items have no checksum.
-            raise DamagedFileError(f"an item cannot be read: {error}") from error
-        connection = self._connection
-        if trade_id is None:
-            (trade_id,) = connection.execute("SELECT ifnull(max(last_trade_id), 0) FROM blocks").fetchone()
-        block = (*place_of(items[-1]), trade_id, _first_order_id(items), len(items), compress(items))
-        number = connection.execute("INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)", block).lastrowid
-        connection.executemany("INSERT INTO places VALUES (?, ?)", [(name, number) for name in names])
-        candles = SymbolCandles(trades)
-        for symbol in candles.minutes:
-            for length in KEPT:
-                self._add_candles(symbol, length, candles.of_length(symbol, length))
-
-    def _add_candles(self, symbol: str, length: int, candles: Iterable[Candle]) -> None:
-        for candle in candles:
-            before = self._connection.execute(_ONE_CANDLE, (symbol, length, candle.start)).fetchone()
-            whole = candle if before is None else joined(candle_from(before), candle)
-            row = [value if value <= MAX_INTEGER else str(value) for value in whole]
+    def _add_candles(self, symbol: str, length: int, candles: list[Candle]) -> None:
+        """They are the newest, so only the first can have begun before."""
+        before = self._connection.execute(_ONE_CANDLE, (symbol, length, candles[0].start)).fetchone()
+        for candle in candles if before is None else (joined(candle_from(before), candles[0]), *candles[1:]):
+            row = candle if max(candle) <= MAX_INTEGER else [one if one <= MAX_INTEGER else str(one) for one in candle]
             self._connection.execute(_SET_CANDLE, (symbol, length, *row))
 
     def _blocks(self, condition: str, *values: int) -> Iterator[tuple[int, list[bytes]]]:
@@ -362,13 +453,10 @@ class Store:
             sql = "SELECT items, item_count FROM blocks WHERE number = ?"
             yield number, decompress(*self._connection.execute(sql, (number,)).fetchone())
 
-    def _fresh(self) -> list[bytes]:
-        rows = self._connection.execute("SELECT items, item_count FROM fresh ORDER BY number")
-        return [item for row in rows for item in split_events(*row)]
-
     def _replace_fresh(self, items: Sequence[bytes]) -> None:
         self._connection.execute("DELETE FROM fresh")
-        self._add_fresh(items)
+        if items:
+            self._connection.execute("INSERT INTO fresh VALUES (NULL, ?, ?)", (len(items), b"".join(items)))
 
     def _symbols(self) -> Iterator[str]:
         """The symbols that have candles."""
@@ -391,7 +479,7 @@ class Store:
         sql = "SELECT min(last_time) FROM blocks WHERE last_time > ?"
         (later,) = self._connection.execute(sql, (time,)).fetchone()
         blocks = self._blocks("WHERE last_time BETWEEN ? AND ?", time, later or time)
-        items = chain((item for _, items in blocks for item in items), () if later else self._fresh())
+        items = chain((item for _, items in blocks for item in items), () if later else read_fresh(self._connection))
         places = (place_of(item) for item in items if part in item)
         return next((place.log_index for place in places if place.timestamp == time), 0)
 
@@ -407,12 +495,14 @@ class Store:
                 if since is None:
                     since = place_of(items[0]).timestamp
                     kept = items
-                self._delete_block(number, items)
-            self._replace_fresh([item for item in (*kept, *self._fresh()) if place_of(item).log_index <= index])
+                    sections.cut_sections(connection, number - 1)
+                    self._newest = None
+                self._delete_block(number)
+            rest = [*kept, *read_fresh(connection)]
+            self._replace_fresh([item for item in rest if place_of(item).log_index <= index])
             if since is not None:
                 self._count_candles_again(since)
             connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
-        self._count_fresh()
         self.begun = []
 
     def _count_candles_again(self, since: int) -> None:
@@ -422,8 +512,7 @@ class Store:
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
         connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start >= ?", later)
         for _, items in self._blocks("WHERE last_time >= ? ORDER BY last_time, number", minute):
-            candles = SymbolCandles(trade for trade in _trades_in(items) if trade.timestamp >= minute)
-            for symbol, minutes in candles.minutes.items():
+            for symbol, minutes in minutes_of(one for one in _trades_in(items) if one.timestamp >= minute).items():
                 self._add_candles(symbol, MINUTE_NS, minutes)
         for part, length in pairwise(KEPT):
             start = since - since % length
@@ -431,20 +520,30 @@ class Store:
                 if parts := [*map(candle_from, connection.execute(_CANDLES_FROM, (symbol, part, start)))]:
                     self._add_candles(symbol, length, [reduce(joined, parts)._replace(start=start)])
 
-    def remove_oldest(self) -> bool:
-        """Forget the oldest block, and the candles that ended before it did. Returns whether there was one.
+    def remove_oldest(self, before: int = MAX_INTEGER) -> bool:
+        """Forget the oldest few blocks that ended `before` a time. Returns whether there were any.
 
-        The other candles stay whole: what was added to them is not taken away.
+        The candles that ended before them go too. The other candles stay whole: what was added to them is not taken
+        away.
         """
-        for number, items in self._blocks("ORDER BY number LIMIT 1"):
-            with self._removing(place_of(items[-1])):
-                self._delete_block(number, items)
-            return True
-        return False
+        sql = "SELECT number, last_index, last_time FROM blocks ORDER BY number LIMIT ?"
+        oldest = self._connection.execute(sql, (BLOCKS_REMOVED_AT_ONCE if self.is_converted else 1,)).fetchall()
+        ended = [*takewhile(lambda row: row[-1] < before, oldest)]
+        if ended:
+            with self._removing(Place(*ended[-1][1:])) as connection:
+                for number, _, _ in ended:
+                    self._delete_block(number)
+                first = self._first_block()
+                sections.drop_sections_before(connection, first)
+                if first == MAX_INTEGER:
+                    self._newest = None  # The numbers of blocks begin anew.
+        return bool(ended)
 
     def remove_before(self, time: int) -> bool:
-        """Forget the oldest items that came before `time`, at most a block. Returns whether there were any."""
-        number, items = next(self._blocks("ORDER BY number LIMIT 1"), None) or (None, self._fresh())
+        """Forget some of the oldest items that came before `time`. Returns whether there were any."""
+        if self.remove_oldest(time):
+            return True
+        number, items = next(self._blocks("ORDER BY number LIMIT 1"), None) or (None, read_fresh(self._connection))
         count = bisect_left(items, time, key=lambda item: place_of(item).timestamp)
         if not count:
             return False
@@ -452,13 +551,9 @@ class Store:
         with self._removing(place_of(items[count - 1])) as connection:
             if number is None:
                 self._replace_fresh(rest)
-            elif not rest:
-                self._delete_block(number, items)
             else:
                 sql = "UPDATE blocks SET first_order_id = ?, item_count = ?, items = ? WHERE number = ?"
                 connection.execute(sql, (_first_order_id(rest), len(rest), compress(rest), number))
-                self._delete_places(number, names_in(items, _trades_in(items)) - names_in(rest, _trades_in(rest)))
-        self._count_fresh()
         return True
 
     def remove_candles(self, time: int) -> None:
@@ -476,13 +571,11 @@ class Store:
         ended = [(symbol, length, time - length) for symbol in self._symbols() for length in KEPT]
         self._connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start <= ?", ended)
 
-    def _delete_block(self, number: int, items: list[bytes]) -> None:
-        self._connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
-        self._delete_places(number, names_in(items, _trades_in(items)))
-
-    def _delete_places(self, number: int, names: set[str]) -> None:
-        places = [(name, number) for name in names]
-        self._connection.executemany("DELETE FROM places WHERE name = ? AND block = ?", places)
+    def _delete_block(self, number: int) -> None:
+        if number <= LAST_LARGE_BLOCK:
+            conversion.forget_large_block(self._connection, *next(self._blocks("WHERE number = ?", number)))
+        else:
+            self._connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
 
     # Room.
 

@@ -8,6 +8,7 @@ such updates to a `Level2Book` or a `Level3Book`.
     level3_book.py      a book by order
     symbol_market.py    a book with its status and auction, for programs that keep their own
     candles.py          trades by intervals of time
+    minutes.py          adds trades up to candles
 
 Prices and quantities are integers in the instrument's units, times are log time in nanoseconds.
 """

@@ -6,18 +6,13 @@ trade has no candle.
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from datetime import date
 from functools import reduce
 from itertools import groupby
-from operator import mul
 from typing import Final, NamedTuple
 
-from raftbook.vocabulary.events import Trade
-from raftbook.vocabulary.types import DAY_NS, Side
-
-_BUY: Final = Side.BUY
+from raftbook.vocabulary.types import DAY_NS
 
 MINUTE_NS: Final = 60 * 1_000_000_000
 HOUR_NS: Final = 60 * MINUTE_NS
@@ -86,17 +81,6 @@ class Candle(NamedTuple):
     taker_buy_volume: int
 
 
-def candle_of(trades: Sequence[Trade], start: int) -> Candle:
-    """`trades` are at least one, the oldest first."""
-    prices = [trade.price for trade in trades]
-    quantities = [trade.quantity for trade in trades]
-    notional = sum(map(mul, prices, quantities))
-    bought = sum(trade.quantity for trade in trades if trade.taker_side == _BUY and not trade.auction)
-    return Candle(
-        start, prices[0], max(prices), min(prices), prices[-1], sum(quantities), notional, len(trades), bought
-    )
-
-
 def joined(first: Candle, second: Candle) -> Candle:
     """One candle, from the start of the first. The trades of the second came later."""
     return Candle(
@@ -116,22 +100,10 @@ def in_intervals(candles: Iterable[Candle], interval: Interval, *, newest_first:
     """The candles of `interval`, made of shorter ones. Both are sorted by time."""
     for start, found in groupby(candles, lambda candle: interval.start_of(candle.start)):
         parts = [*found]
-        yield reduce(joined, reversed(parts) if newest_first else parts)._replace(start=start)
+        whole = reduce(joined, reversed(parts) if newest_first else parts)
+        yield whole if whole.start == start else Candle(start, *whole[1:])
 
 
-class SymbolCandles:
-    """The candles of the trades of some entries, by symbol."""
-
-    __slots__ = ("minutes",)
-
-    def __init__(self, trades: Iterable[Trade]) -> None:
-        """`trades` come in the order in which they happened."""
-        by_minute: dict[tuple[str, int], list[Trade]] = defaultdict(list)
-        for trade in trades:
-            by_minute[trade.symbol, trade.timestamp // MINUTE_NS].append(trade)
-        self.minutes: dict[str, list[Candle]] = {}
-        for (symbol, minute), found in by_minute.items():
-            self.minutes.setdefault(symbol, []).append(candle_of(found, minute * MINUTE_NS))
-
-    def of_length(self, symbol: str, length: int) -> Iterator[Candle]:
-        return in_intervals(self.minutes.get(symbol, ()), Interval(length, MINUTE_NS))
+def of_length(minutes: Iterable[Candle], length: int) -> Iterator[Candle]:
+    """The candles of one of the lengths KEPT."""
+    return iter(minutes) if length == MINUTE_NS else in_intervals(minutes, Interval(length, MINUTE_NS))

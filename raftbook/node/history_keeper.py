@@ -28,6 +28,7 @@ from raftbook.history.messages import (
     Ask,
     Confirmed,
     Evidence,
+    Forget,
     Found,
     Frames,
     FromHistory,
@@ -213,7 +214,8 @@ class HistoryKeeper:
     async def ask(self, question: Question, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
         """The answer, which is of this `kind`. It is that of all that is applied now.
 
-        Raises NotReadyError if the history does not know all of that, or not in time.
+        Raises NotReadyError if the history does not know all of that, or not in time. The search ends then, and also
+        if the caller is canceled.
         """
         self._tell()
         self._questions += 1
@@ -229,6 +231,8 @@ class HistoryKeeper:
             raise NotReadyError(f"the history of this node does not answer ({reason}); ask another node") from None
         finally:
             del self._asked[number]
+            if answer.cancelled():
+                self._write(frame(Forget(number)))
 
     def has_synced(self, index: int) -> bool:
         """Whether a snapshot at `index` may replace the log before it. If not, ask again.

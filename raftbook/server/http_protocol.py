@@ -12,7 +12,7 @@
 
 What is not HTTP gets a 400, and the end. If a door accepts a request for a WebSocket, the connection goes to
 websocket_protocol.py. An offer of any other protocol is ignored. A client that closes its half of the connection still
-gets its answers.
+gets its answers. The read of a client that is gone is canceled.
 """
 
 from __future__ import annotations
@@ -52,6 +52,10 @@ MAX_UNREAD_BYTES: Final = 64 << 10
 """Of a body; no more is read from the client until the application has taken them."""
 
 _FIELD_OVERHEAD_BYTES: Final = len(": \r\n")
+
+PROBE_S: Final = 0.5
+"""How often the server checks that a client is there, if it has ended its side of the connection during a read."""
+_ANSWER_BEGINS: Final = b"HTTP/1.1 "
 
 
 class Expected(Enum):
@@ -98,7 +102,7 @@ class NodeHttpProtocol(ClientConnection):
         super().connection_lost(exc)
         self._parser = None  # Each refers to the other, and a node's garbage collector would not find them.
         for exchange in self._exchanges:
-            exchange.disconnect()
+            exchange.abandon()
         self._exchanges.clear()
         self._incoming = None
 
@@ -126,7 +130,14 @@ class NodeHttpProtocol(ClientConnection):
         if not self._is_over:
             detail = f"the connection ended before {self._expected.value} came; nothing was taken"
             self._end(None if self._expected is Expected.REQUEST else ProblemError(400, "malformed_request", detail))
+        if self._exchanges:
+            self.loop.call_later(PROBE_S, self._probe)
         return bool(self._exchanges)
+
+    def _probe(self) -> None:
+        if self._exchanges and not self.transport.is_closing():
+            self.loop.call_later(PROBE_S, self._probe)
+            self._exchanges[0].probe()
 
     def _new_parser(self) -> httptools.HttpRequestParser:
         parser = httptools.HttpRequestParser(self)
@@ -384,6 +395,8 @@ class NodeHttpProtocol(ClientConnection):
     def _close_with(self, problem: ProblemError | None, *, lingers: bool = False) -> None:
         """With a `problem`, or if it `lingers`, a client that is still sending gets time to read its answer."""
         answer = b"" if problem is None else last_answer(problem, has_body=not self._answers_head)
+        if self._exchanges:
+            answer = answer[self._exchanges[0].probed_bytes :]
         self._is_over = True
         self.bodies.release_all()
         for exchange in self._exchanges:
@@ -427,6 +440,10 @@ class Exchange:
         self.has_begun = False
         self._head = b""
         """The head of the answer, until it is written together with the first part of the body."""
+        self.probed_bytes = 0
+        """How much of the head `probe` has written."""
+        self._reading: asyncio.Task[object] | None = None
+        """The task of a GET or HEAD. It changes nothing, so it can end at any point."""
 
     @property
     def unread_bytes(self) -> int:
@@ -447,13 +464,33 @@ class Exchange:
         self._is_over = True
         self._news.set()
 
+    def abandon(self) -> None:
+        """The client is gone. A read ends at once, and so does its search in the history."""
+        if self._reading is not None and not self._is_over:
+            self._reading.cancel()
+        self.disconnect()
+
+    def probe(self) -> None:
+        """Write one more byte of what every answer begins with. If the client is gone, the second write fails.
+
+        Only a write tells a client that is gone from one that has ended its side and still waits.
+        """
+        if self._reading is None or self.has_begun or self._expects_continue:
+            return
+        if byte := _ANSWER_BEGINS[self.probed_bytes : self.probed_bytes + 1]:
+            self.probed_bytes += 1
+            self._connection.transport.write(byte)
+
     async def run(self, app: ASGIApp) -> None:
         """Have `app` answer. Whatever happens, the connection goes on or ends."""
+        if self._scope["method"] in ("GET", "HEAD") and IS_HANDSHAKE not in self._scope:
+            self._reading = asyncio.current_task()
         try:
             await app(self._scope, self.receive, self.send)
         except Exception:  # noqa: BLE001 (it ends this request and no other)
             _log.exception("request failed", path=self._scope["path"][:200])
         finally:
+            self._reading = None
             if not self._is_over:
                 # The application raised, was cancelled, or did not finish its answer.
                 detail = "the node could not finish the answer; its log may have the reason"
@@ -506,4 +543,4 @@ class Exchange:
             length = 0
         self._unwritten_bytes = length
         self.keep_alive = self.keep_alive and length is not None
-        self._head = answer_head(status, fields, is_last=not self.keep_alive)
+        self._head = answer_head(status, fields, is_last=not self.keep_alive)[self.probed_bytes :]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import logging
 import re
@@ -62,12 +63,18 @@ class RequestLog:
                 message["headers"] = [*message.get("headers", ()), (_HEADER, request_id.encode())]
             await send(message)
 
-        if _is_wanted(logging.DEBUG):
-            with structlog.contextvars.bound_contextvars(request_id=request_id):
+        try:
+            if _is_wanted(logging.DEBUG):
+                with structlog.contextvars.bound_contextvars(request_id=request_id):
+                    await self._app(scope, receive, send_with_id)
+            else:
                 await self._app(scope, receive, send_with_id)
-        else:
-            await self._app(scope, receive, send_with_id)
-        took_s = self._clock() - began_at
+        except asyncio.CancelledError:  # The client of a read is gone.
+            self._note(scope, request_id, status, self._clock() - began_at)
+            raise
+        self._note(scope, request_id, status, self._clock() - began_at)
+
+    def _note(self, scope: Scope, request_id: str, status: int, took_s: float) -> None:
         route = scope.get("route")
         path, methods = (route.path, route.methods or ()) if isinstance(route, Route) else ("none", ())
         method = scope["method"] if scope["method"] in methods else "other"

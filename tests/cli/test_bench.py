@@ -339,7 +339,7 @@ async def test_the_history_has_every_trade(bench):
     assert size.name == "history of 1,500 trades"
     assert len(answers) == len(history.questions(0))
     with closing(sqlite3.connect(bench.folder / "history.sqlite")) as database:
-        assert database.execute("SELECT last_trade_id FROM state").fetchone() == (1_500,)
+        assert database.execute("SELECT last_trade_id FROM head").fetchone() == (1_500,)
 
 
 def test_a_run_that_is_ended_ends_its_nodes(tmp_path):

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.engine.exchange import Exchange
+from raftbook.history.selection import items_of
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.commands import Entry, Run
 from raftbook.vocabulary.events import OrderState, Trade
-from raftbook.vocabulary.types import OrderStatus
+from raftbook.vocabulary.types import NEWEST_LEVEL, OrderStatus
 
 if TYPE_CHECKING:
     from raftbook.vocabulary.execution import EntryResult
@@ -28,9 +29,9 @@ class Ended(NamedTuple):
 class Played:
     """`told` has what each entry led to; `trades` and `ended` what must be found in it, in log order."""
 
-    def __init__(self, seed: int, entries: int, *, step_ns: int = 7_000_000_000, exotic_share: float = 0.4) -> None:
-        self._exchange = Exchange()
-        self._flow = OrderFlow(seed, SYMBOLS, ACCOUNTS, exotic_share=exotic_share, clock=lambda: self._time)
+    def __init__(self, seed: int, entries: int, *, step_ns: int = 7_000_000_000, backed=()) -> None:
+        self._exchange = Exchange(feature_level=NEWEST_LEVEL) if backed else Exchange()
+        self._flow = OrderFlow(seed, SYMBOLS, ACCOUNTS, exotic_share=0.4, clock=lambda: self._time, backed=backed)
         self._time = START_NS
         self._step_ns = step_ns
         self.live: dict[int, int] = {}
@@ -49,6 +50,10 @@ class Played:
     @property
     def time(self) -> int:
         return self._exchange.time
+
+    def items(self, up_to: int | None = None, *, after: int = 0) -> list[bytes]:
+        told = [self.told[index] for index in range(after + 1, (up_to or self.index) + 1)]
+        return [item for one in told for item in items_of(one.events, one.event_count, one.filled, one.filled_count)]
 
     def play(self, entries: int) -> None:
         for number in range(entries):

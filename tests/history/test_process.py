@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import queue
 import sqlite3
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,18 +19,21 @@ from raftbook.history.messages import (
     Ask,
     Confirmed,
     Evidence,
+    Forget,
     Found,
     Missing,
     Notice,
     Supply,
     Sync,
     Synced,
+    Trouble,
     Witness,
 )
 from raftbook.history.questions import Candles, Find, FindCandles, FindChecksum, FindExtent, FindItems, Items, Page
-from raftbook.history.store import Store, compress
+from raftbook.history.store import Store, compress, refusing_damage
 from raftbook.vocabulary.event_bytes import encode_event
 from raftbook.vocabulary.types import DAY_NS
+from tests.history.earlier_file import write_earlier_file
 from tests.history.played import START_NS, Played
 from tests.history.process_ends import digest_at, history, told_of
 from tests.support.direct_history import answered, take_in
@@ -46,7 +51,10 @@ QUESTIONS = (
 @pytest.fixture(autouse=True)
 def small_and_quick(monkeypatch):
     monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 24)
-    for name in ("_WAIT_S", "_ASK_AGAIN_S", "_AWAIT_LOG_S", "_MEND_AGAIN_S"):
+    monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 4)
+    monkeypatch.setattr(store_module, "_PAGE_BYTES", 2_048)
+    monkeypatch.setattr("raftbook.history.sections.BLOCKS_PER_SECTION", 16)
+    for name in ("_WAIT_S", "_ASK_AGAIN_S", "_AWAIT_LOG_S", "_MEND_AGAIN_S", "_TIDY_AGAIN_S"):
         monkeypatch.setattr(f"raftbook.history.process.{name}", 0.01)
 
 
@@ -123,6 +131,81 @@ def test_what_follows_a_missing_part_waits_on_the_disk_if_there_is_room(tmp_path
         assert node.ask(Find("trades", 10), Page) == Page(0, [])
         node.say(Sync(400, b""))
         assert node.hear(Synced) == Synced(400)
+
+
+def test_a_search_that_nobody_waits_for_ends(tmp_path, monkeypatch):
+    """The first search would never end. The second one waits for its turn, and must not begin."""
+    begun = queue.SimpleQueue()
+
+    def endless(reader, question):
+        begun.put(question)
+        while question != FindExtent():
+            yield
+        return reader.extent
+
+    monkeypatch.setattr("raftbook.history.process._MOST_SEARCHES", 1)
+    monkeypatch.setattr("raftbook.history.process.answer", endless)
+    with history(tmp_path) as node:
+        node.say(Ask(101, Find("trades", 1)))
+        node.say(Ask(102, Find("fills", 1)))
+        assert begun.get(timeout=20) == Find("trades", 1)
+        node.say(Forget(102))
+        node.say(Forget(101))
+        assert node.ask(FindExtent(), Extent) == Extent()
+
+
+# --- Files of earlier releases ----------------------------------------------------------------------------------------
+
+CONVERTING = "the history of an earlier release is being converted"
+CONVERTED = "the history is converted"
+
+
+def test_an_earlier_file_is_converted_while_entries_and_questions_come(tmp_path, played, peer):
+    write_earlier_file(tmp_path / HISTORY_NAME, played.items(200), 200, items_per_block=30)
+    with history(tmp_path) as node:
+        node.say(Confirmed(node.hear(Found)))
+        node.say(told_of(played, 200, played.index))
+        assert_same(node, peer)
+        assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
+        assert_same(node, peer)
+
+
+@pytest.mark.parametrize("lacking", ["limit", "disk"])
+def test_a_conversion_waits_for_room_and_removes_nothing(tmp_path, played, peer, lacking, monkeypatch):
+    write_earlier_file(tmp_path / HISTORY_NAME, played.items(), played.index, items_per_block=30)
+    disk = SimpleNamespace(free=1 << 20 if lacking == "disk" else 1 << 40)
+    monkeypatch.setattr("shutil.disk_usage", lambda _folder: disk)
+    with history(tmp_path, most_bytes=1 << 20 if lacking == "limit" else 1 << 30) as node:
+        node.say(Confirmed(node.hear(Found)))
+        assert "waits for room" in node.hear(Notice).event
+        assert_same(node, peer)
+        if lacking == "disk":
+            disk.free = 1 << 40
+            assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
+
+
+def test_a_conversion_that_fails_holds_up_no_answer(tmp_path, played, peer, monkeypatch):
+    def fail(*_):
+        raise sqlite3.OperationalError("database or disk is full")
+
+    write_earlier_file(tmp_path / HISTORY_NAME, played.items(), played.index, items_per_block=30)
+    monkeypatch.setattr("raftbook.history.sections.add_section", fail)
+    monkeypatch.setattr("raftbook.history.process._TIDY_AGAIN_S", 3_600)
+    with history(tmp_path) as node:
+        node.say(Confirmed(node.hear(Found)))
+        assert "disk is full" in node.hear(Trouble).reason
+        assert node.hear(Trouble).reason == ""
+        assert_same(node, peer)
+
+
+def test_the_file_of_a_later_release_is_refused_and_kept(tmp_path, played):
+    written(tmp_path / HISTORY_NAME, played, 50).close()
+    with contextlib.closing(sqlite3.connect(tmp_path / HISTORY_NAME)) as file:
+        file.execute("PRAGMA user_version=2")
+    before = (tmp_path / HISTORY_NAME).read_bytes()
+    with pytest.raises(sqlite3.OperationalError, match="upgrade again"), refusing_damage():
+        Store(tmp_path / HISTORY_NAME)
+    assert (tmp_path / HISTORY_NAME).read_bytes() == before
 
 
 # --- Gaps -------------------------------------------------------------------------------------------------------------
@@ -207,7 +290,7 @@ def test_what_an_earlier_release_has_skipped_is_a_gap(tmp_path, played, peer):
         twice = [encode_event(trade) for trade in played.trades if trade.log_index <= 200]
         store.add_page(200, twice, may_have_gaps=True)
     with contextlib.closing(sqlite3.connect(tmp_path / HISTORY_NAME, isolation_level=None)) as earlier:
-        earlier.execute("UPDATE state SET complete_from = 201")
+        earlier.execute("UPDATE head SET complete_from = 201")
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))
         node.say(told_of(played, 200, played.index))
@@ -303,7 +386,7 @@ def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy
         for index in range(0, 3_000, 10):
             node.say(told_of(busy, index, index + 10))
             if index % 50 == 0:
-                node.say(Ask(0, Find("transfers", 1)))  # It reads all blocks.
+                node.say(Ask(0, FindChecksum(0, index)))  # It reads all blocks.
             extent = node.ask(FindExtent(), Extent)
             assert size_of(tmp_path) < 1.25 * most_bytes  # One step may go beyond it.
     assert extent.removed_up_to > 0
@@ -312,10 +395,10 @@ def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy
 
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
 def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
-    written(tmp_path / HISTORY_NAME, busy, busy.index).close()
     if is_of_earlier_release:
-        with contextlib.closing(sqlite3.connect(tmp_path / HISTORY_NAME)) as file:
-            file.executescript("PRAGMA auto_vacuum=NONE; DROP TABLE extent; DROP TABLE marks; VACUUM")
+        write_earlier_file(tmp_path / HISTORY_NAME, busy.items(), busy.index, items_per_block=100)
+    else:
+        written(tmp_path / HISTORY_NAME, busy, busy.index).close()
     most_bytes = size_of(tmp_path) // 2
     with history(tmp_path, most_bytes=most_bytes) as node:
         node.say(Confirmed(node.hear(Found)))

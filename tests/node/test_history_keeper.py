@@ -17,7 +17,7 @@ from cli.commands.operating.cluster import _with_histories, advice
 from raftbook.client import RaftbookClient
 from raftbook.errors import NotReadyError
 from raftbook.file_names import HISTORY_NAME
-from raftbook.history.messages import Settings
+from raftbook.history.messages import Ask, Forget, Settings, frame
 from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
 from raftbook.node.history_keeper import HistoryKeeper
@@ -293,3 +293,17 @@ async def test_a_quiet_history_expires_by_the_time_of_the_cluster_and_only_while
         async with asyncio.timeout(10):
             while (await fills(service)).answers:  # noqa: ASYNC110 (nothing tells it)
                 await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("end", ["deadline", "cancel"])
+async def test_the_process_is_told_when_nobody_waits_for_an_answer(tmp_path, monkeypatch, end):
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None)
+    said = []
+    monkeypatch.setattr(keeper, "_write", said.append)
+    asking = asyncio.create_task(keeper.ask(FILLS, Page, timeout_s=0 if end == "deadline" else 60))
+    await asyncio.sleep(0)
+    if end == "cancel":
+        asking.cancel()
+    with pytest.raises(NotReadyError if end == "deadline" else asyncio.CancelledError):
+        await asking
+    assert said == [frame(Ask(1, FILLS)), frame(Forget(1))]

@@ -23,6 +23,7 @@ from raftbook.history.store import Store
 from raftbook.offline import StoredNode, backup
 from raftbook.offline.backup import CheckedHistory, create_backup, verify_backup
 from raftbook.vocabulary.types import Side
+from tests.history.earlier_file import write_earlier_file
 from tests.offline.written_node import ACME, N1, WrittenNode, order, write_history
 from tests.support.single_node import single_node
 from tests.support.small_file_system import small_file_system
@@ -125,8 +126,8 @@ def test_a_gap_within_the_history_is_named(node, target):
 
 
 def test_the_history_of_an_earlier_release_is_copied(node, target):
-    with closing(sqlite3.connect(node.folder / HISTORY_PATH)) as history:
-        history.executescript("DROP TABLE extent; DROP TABLE marks")
+    (node.folder / HISTORY_PATH).unlink()
+    write_earlier_file(node.folder / HISTORY_PATH, [], 15)
     assert create_backup(node.folder, target, *N1).checked.history == CheckedHistory(0, 15, gaps=())
 
 

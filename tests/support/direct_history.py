@@ -16,13 +16,17 @@ from raftbook.history.store import Store
 
 
 def answered(store: Store, question):
-    with contextlib.closing(store.connect()) as connection:
-        steps = answer(connection, question)
-        while True:
-            try:
-                next(steps)
-            except StopIteration as end:
-                return end.value
+    with contextlib.closing(store.connect()) as reader:
+        return answer_of(reader, question)
+
+
+def answer_of(reader, question):
+    steps = answer(reader, question)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value
 
 
 def take_in(store: Store, index: int, told) -> None:

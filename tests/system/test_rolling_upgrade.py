@@ -8,6 +8,7 @@ from itertools import pairwise
 
 import pytest
 
+from raftbook.client import RaftbookClient
 from raftbook.config.cluster import LimitsConfig
 from raftbook.trial.local_cluster import PROJECT_FOLDER
 from raftbook.vocabulary.types import NEWEST_LEVEL
@@ -21,6 +22,7 @@ from tests.system.system_cluster import DEADLINE_S, SystemCluster
 PAGE = PROJECT_FOLDER / "docs" / "operating" / "rolling-upgrade.md"
 LIMITS = LimitsConfig(snapshot_entries=30)
 """A node starts from a snapshot, so its history lacks what a release without a history has applied."""
+REFUSAL = "a newer release has converted this file"
 
 
 class UpgradedCluster(SystemCluster):
@@ -60,6 +62,19 @@ async def verification_of_all(client):
     return verification
 
 
+async def gets_its_history_from_the_others(cluster, node_id):
+    """At least one of them runs the other release. A node that has gone back refuses its converted file first."""
+    if node_id not in cluster.upgraded:
+        await wait_for(lambda: REFUSAL in cluster.log_path(node_id).read_text(), "the refusal")
+    cluster.kill(node_id)
+    cluster.wipe_history(node_id)
+    cluster.start(node_id)
+    await cluster.wait_for_role(node_id, "follower", "leader")
+    async with RaftbookClient(cluster.url(node_id)) as client:
+        answer = await client.at(cluster.url(node_id)).get("/v1/fills", {"wait_s": "20", "limit": "1"}, wait_s=20)
+    assert answer.headers["Raftbook-Complete-From"] == "0"
+
+
 @pytest.mark.parametrize("commit", [WITHOUT_LEVELS, WITH_LEVEL_3], ids=lambda commit: commit[:7])
 async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_level_is_raised(commit, tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", commit)
@@ -76,6 +91,8 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
                     cluster.upgraded ^= {node_id}  # The first one goes back, and is upgraded again.
                     await cluster.restart(node_id)
                     await clients.progress()
+                    if commit == WITH_LEVEL_3 and len(cluster.upgraded) == 1:
+                        await gets_its_history_from_the_others(cluster, node_id)
                     if cluster.upgraded == {first, second}:
                         verification = await verification_of_all(clients.at(second))
                         assert verification.agree, verification

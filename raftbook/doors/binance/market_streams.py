@@ -25,7 +25,8 @@ from raftbook.feed.channels import Snapshot
 from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json
 from raftbook.json_format.views import levels_to_json
-from raftbook.market_data.candles import CANDLE_INTERVALS, Candle, candle_of, joined
+from raftbook.market_data.candles import CANDLE_INTERVALS, Candle, joined
+from raftbook.market_data.minutes import candle_of
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
@@ -324,7 +325,7 @@ class Klines(Timed):
         self.tell(events)
 
     def _add(self, trade: Trade) -> None:
-        candle = candle_of([trade], self._interval.start_of(trade.timestamp))
+        candle = candle_of(trade, self._interval.start_of(trade.timestamp))
         if self._candles and self._candles[-1].start == candle.start:
             self._candles[-1] = joined(self._candles[-1], candle)
         else:

@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
+from weakref import WeakSet
 
 import msgspec
 from msgspec import Raw
@@ -56,6 +57,8 @@ class ApiSession(MessageSession):
         self._listening: dict[int, _Listening] = {}
         self._subscription_count = 0
         self._answering: set[asyncio.Task[None]] = set()
+        self._reading: WeakSet[asyncio.Task[object]] = WeakSet()
+        """The tasks among them that change nothing. They end with the connection, and so do their searches."""
         if backend.desk.keys is not None:
             backend.desk.keys.watch(self)
 
@@ -70,6 +73,8 @@ class ApiSession(MessageSession):
 
     async def closed(self) -> None:
         self._listening.clear()
+        for task in self._reading:
+            task.cancel()
         await super().closed()
 
     # Requests.
@@ -108,6 +113,8 @@ class ApiSession(MessageSession):
         for name in ("apiKey", "returnRateLimits"):  # Public requests need no key, and ignore it.
             given.pop(name, None)
         if request is not None:
+            if request.method == "GET":
+                self._reading.add(cast("asyncio.Task[object]", asyncio.current_task()))
             return Raw(await self._backend.answer(request, given, caller, signer))
         assert own is not None
         if not given.keys() <= {own.parameter}:

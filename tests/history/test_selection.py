@@ -1,0 +1,56 @@
+"""Both ways to read the bytes of events give the same."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from raftbook.history import selection
+from raftbook.history.postings import Postings
+from raftbook.history.selection import items_with
+from raftbook.market_data.minutes import Minutes, minutes_of
+from raftbook.vocabulary.codes import TRADE
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, of_kind
+from tests.history.played import Played
+
+_VALUES = st.recursive(
+    st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.text(max_size=40) | st.binary(max_size=5),
+    lambda values: st.lists(values, max_size=20),
+)
+
+
+@given(st.lists(_VALUES, max_size=5))
+@example([[-33, -(2**15), -(2**31)], "x" * 32, "x" * 256, "x" * 2**16, b"x" * 256, b"x" * 2**16, [0] * 16, [0] * 2**16])
+def test_the_end_of_any_value_is_found(values):
+    written = [encode_plain([value]) for value in values]
+    assert items_with(b"".join(written), len(written), [b"\x91"]) == written  # Each begins with this byte.
+    at = 0
+    for one in written:
+        assert selection._end_of(b"".join(written), at) == at + len(one)
+        at += len(one)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_wrong_count_of_items_is_damage(count):
+    with pytest.raises(msgspec.DecodeError):
+        items_with(encode_plain([1]) * 2, count, [b"x"])
+
+
+@pytest.mark.interpreted
+def test_a_walk_reads_what_msgspec_reads(monkeypatch):
+    played = Played(seed=11, entries=600, backed=("COIN",))
+
+    def read(*, walks: bool):
+        monkeypatch.setattr(selection, "walks", walks)
+        items, postings, minutes = played.items(), Postings(0), Minutes()
+        postings.add_block(items, minutes)
+        return items, {name: postings.row(name) for name in postings.names()}, minutes.candles()
+
+    items, _, candles = walked = read(walks=True)
+    assert walked == read(walks=False)
+    trades = [*map(decode_trade, of_kind(items, TRADE))]
+    assert candles == minutes_of(trades)
+    assert any(trade.auction for trade in trades)
+    assert any(trade.maker_fee for trade in trades)
