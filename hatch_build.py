@@ -59,16 +59,23 @@ COMPILED: Final = (
     "raftbook/node/publisher.py",
     # What decides about each entry of the log. The simulator runs it compiled too.
     "raftbook/member/clocks.py",
+    "raftbook/member/cluster_identity.py",
     "raftbook/member/gossip.py",
+    "raftbook/member/lone_writes.py",
     "raftbook/member/member.py",
     "raftbook/member/replica.py",
     "raftbook/member/room.py",
+    "raftbook/replication/commit_notices.py",
     "raftbook/replication/journal.py",
+    "raftbook/replication/network/frames.py",
     "raftbook/replication/outbox.py",
     "raftbook/replication/raft_core.py",
     "raftbook/replication/raft_node.py",
     "raftbook/replication/replicator.py",
     "raftbook/replication/sequencer.py",
+    "raftbook/replication/storage/log_records.py",
+    "raftbook/replication/storage/log_segments.py",
+    "raftbook/replication/storage/write_ahead_log.py",
 )
 """Folders, whose modules are all compiled, and files. They become one library, in which calls are those of C."""
 

@@ -27,6 +27,7 @@ import msgspec
 
 from raftbook.client.arguments import as_document
 from raftbook.engine import CancelOrder, Command, NewOrder, ReplaceOrder
+from raftbook.offline.node_folder import where_zeros_begin
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
 from raftbook_bench.measurement import SEED, Bench, BenchmarkFailedError, resting_orders
@@ -432,6 +433,7 @@ def usage_of(node: Node) -> dict[str, float]:
         metrics = connection.getresponse().read().decode()
         usage |= {name: float(value) for name, value in METRICS.findall(metrics)}
         for segment in node.log_folder.glob("log-*"):
-            with contextlib.suppress(FileNotFoundError):  # A snapshot has just replaced it.
-                usage[segment.name] = segment.stat().st_size
+            # A snapshot may just have replaced it.
+            with contextlib.suppress(FileNotFoundError), segment.open("rb") as file:
+                usage[segment.name] = where_zeros_begin(file.fileno(), segment.stat().st_size)
     return usage

@@ -34,7 +34,7 @@ class Keys:
         self.of_token = self._authenticator.check_token
         self._holders: weakref.WeakSet[KeyHolder] = weakref.WeakSet()
         self._known: tuple[ApiKeys, int] | None = None
-        service.listen_to_feed(self._tell_holders)
+        service.listen_to_feed(self._tell_holders, self._have_changed)
 
     @property
     def _keys(self) -> ApiKeys:
@@ -79,11 +79,14 @@ class Keys:
         """Tells `holder` when keys change. Does not keep it in memory."""
         self._holders.add(holder)
 
+    def _have_changed(self) -> bool:
+        keys = self._keys
+        return (keys, keys.changes) != self._known
+
     def _tell_holders(self) -> None:
-        """Called at the end of each turn of the event loop in which entries were applied."""
-        known = (self._keys, self._keys.changes)
-        if known == self._known:
+        """Called at the end of a turn of the event loop in which entries were applied."""
+        if not self._have_changed():
             return
-        self._known = known
+        self._known = (self._keys, self._keys.changes)
         for holder in list(self._holders):
             holder.end_if_revoked()

@@ -23,7 +23,7 @@ from raftbook.vocabulary.types import TradingStatus
 AT_ONCE: Final = 250
 """How many orders the `cancel_all` itself cancels. There may be a few more."""
 PART: Final = 2_000
-"""How many cancels are entered at a time. An entry of the log has at most 256."""
+"""How many cancels are entered at a time. A node executes them in slices of some milliseconds."""
 PATIENCE_S: Final = 2.0
 """After this time the `cancel_all` is entered, however many orders are left."""
 

@@ -47,7 +47,7 @@ class NodeDesk(Desk):
         self.hmac_master = None if master_file is None else read_master(Path(master_file))
         self.delivery = Delivery(lambda: service.feed)
         self.stale_notices = StaleNotices(lambda: service.stale_since)
-        service.listen_to_feed(self.delivery.changed)
+        service.listen_to_feed(self.delivery.changed, self.delivery.has_subscribers)
 
     def visit(self, caller: Caller, client: Client) -> NodeVisit:
         return NodeVisit(self, self._service, caller, client)

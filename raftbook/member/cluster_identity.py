@@ -108,7 +108,7 @@ class ClusterIdentity:
                 self._transport.send(peer, self.notice)
 
     def _check_configuration(self, binding: Binding) -> None:
-        if self._configured_id not in (None, binding.cluster_id, *binding.earlier_ids):
+        if self._configured_id not in (None, binding.cluster_id) and self._configured_id not in binding.earlier_ids:
             raise DataFolderError(
                 f"{self._folder.disk.path('')} belongs to the cluster with the id {binding.cluster_id}, but the "
                 f"configuration has the id {self._configured_id}; correct [cluster] id, or give another --data-dir"

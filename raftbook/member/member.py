@@ -7,6 +7,8 @@ Whoever drives it
 - calls `report` every `REPORT_S`;
 - tells with `measured` how much room the disk has, now and then and after each batch;
 - writes the write-ahead log's batches to disk, one at a time, and calls `raft.synced` after each;
+- writes a batch at once if `lone_writes` offers it: a leader after `step`, so that its followers write meanwhile;
+  any other member before `step`, so that it confirms new entries before it executes earlier ones;
 - prepares the `raft.installation` of a snapshot from a peer, where there is one, and calls `raft.install`;
 - writes a snapshot when `snapshot_due` asks for one, adopts it when `may_adopt` allows, and compacts the log up to
   where `snapshot_written` says.
@@ -35,6 +37,7 @@ from raftbook.member.clocks import Clocks
 from raftbook.member.cluster_identity import ClusterIdentity
 from raftbook.member.digest_comparison import Claim, Difference, DigestComparison
 from raftbook.member.gossip import Gossip
+from raftbook.member.lone_writes import LoneWrites
 from raftbook.member.releases import BEFORE_LEVELS, check_level, why_not
 from raftbook.member.replica import Replica, ReplicaObserver
 from raftbook.member.room import Room
@@ -104,7 +107,8 @@ class MemberSettings(NamedTuple):
     commands held in memory exceed `snapshot_log_bytes`. Compaction then keeps the last entries before it, within
     `retain_entries` and `retain_log_bytes`, for followers that were away briefly.
 
-    With less than `storage_margin_bytes` free on its disk a member is full (see room.py).
+    With less than `storage_margin_bytes` free on its disk a member is full (see room.py). It puts `zeros_bytes`
+    ahead of its log at a time (see lone_writes.py).
 
     `release` is what it runs. With a `cluster_id`, it belongs to that cluster, and never founds one.
     """
@@ -121,6 +125,7 @@ class MemberSettings(NamedTuple):
     storage_margin_bytes: int = DEFAULT_MARGIN_BYTES
     release: Release = Release("simulated", NEWEST_LEVEL)
     cluster_id: str | None = None
+    zeros_bytes: int = 256 * 1024
 
 
 class HeardReport(NamedTuple):
@@ -195,6 +200,7 @@ class Member:
             applied_index=folder.state.index,
         )
         self.raft.agreed_indexes = self._digests.agreed
+        self.lone_writes = LoneWrites(folder.wal, self.raft, self.room, clock, settings.raft, settings.zeros_bytes)
 
     # How it stands.
 
@@ -544,7 +550,8 @@ class Member:
                 return
             # What comes while the disk is busy could not be committed any sooner: it waits, and shares few entries.
             while not self._folder.wal.is_writing and (runs := self._sequencer.pack(self.intake, self.raft.in_flight)):
-                self.raft.propose(encode_entry(self._agreed_clock_ns(), runs))
+                entered_at = [run.origin.rpartition(".")[0] for run in runs]
+                self.raft.propose(encode_entry(self._agreed_clock_ns(), runs), entered_at)
             next_expiry = self.state.exchange.next_expiry
             if next_expiry is not None and self.raft.in_flight == 0 and (now := self._agreed_clock_ns()) >= next_expiry:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all

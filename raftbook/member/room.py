@@ -42,6 +42,11 @@ class Room:
         """Whether what need not be written now, such as a snapshot, takes no room from what must be."""
         return self.figures is None or self.figures.reserve_bytes >= reserve_file_bytes(self._margin_bytes)
 
+    def can_spare(self, size_bytes: int) -> bool:
+        """Whether so much can be written without need, and twice the margin stays free."""
+        figures = self.figures
+        return self.has_room and figures is not None and figures.free_bytes >= 2 * self._margin_bytes + size_bytes
+
     def measured(self, figures: StorageFigures, lacked_bytes: int = 0) -> bool:
         """Take new figures in; True if they change whether there is room.
 

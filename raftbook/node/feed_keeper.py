@@ -2,7 +2,7 @@
 
 Listeners hear of an execution in the second turn of the loop after it. Those who wait for their reports continue in
 that turn as well (the first one goes to `asyncio.wait`), and are answered first. Listeners hear of all new entries at
-once.
+once. While no listener is interested, the feed takes no turn of the loop.
 """
 
 from __future__ import annotations
@@ -27,11 +27,16 @@ class FeedKeeper:
         machine = state()
         self.feed = Feed(machine.exchange, machine.index, events_kept=events_kept)
         self._listeners: list[Callable[[], None]] = []
+        self._interests: list[Callable[[], bool]] = []
         self._is_scheduled = False
 
-    def listen(self, listener: Callable[[], None]) -> None:
-        """`listener` is called when there is something new, once for all that came in two turns of the loop."""
+    def listen(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
+        """`listener` is called when there is something new, once for all that came in two turns of the loop.
+
+        `is_interested` is asked after each entry. If it says no, `listener` need not be called for that entry.
+        """
         self._listeners.append(listener)
+        self._interests.append(is_interested)
 
     # What the log tells.
 
@@ -48,9 +53,10 @@ class FeedKeeper:
         self._schedule()
 
     def _schedule(self) -> None:
-        if not self._is_scheduled:
-            self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._wait_a_turn)
+        for is_interested in self._interests:
+            if not self._is_scheduled and is_interested():
+                self._is_scheduled = True
+                asyncio.get_running_loop().call_soon(self._wait_a_turn)
 
     def _wait_a_turn(self) -> None:
         asyncio.get_running_loop().call_soon(self._run, self._tell)

@@ -1,4 +1,4 @@
-"""The thread that writes and syncs the write-ahead log.
+"""Writes and syncs the write-ahead log: in a thread, or on the loop where member/lone_writes.py says so.
 
 It writes one batch at a time. Whatever waits meanwhile is the next batch, so the disk sets the pace and batches grow
 with load.
@@ -104,7 +104,7 @@ class LogWriter:
 
     `on_synced` is called there as soon as a batch is on disk, and `on_written` before it, with the seconds that writing
     and syncing took. An order waits for everything between `kick` and `on_synced`, so that is short: one call to the
-    thread and one back. The thread does its other work afterwards.
+    thread and one back. After that call, the thread does not touch the disk until it gets more work.
 
     The same thread measures the disk, since a file system that hangs must not hold up the loop. It does so when it is
     asked to, and after a write that may have changed much. `on_measured` is called on the loop with what it found.
@@ -115,17 +115,19 @@ class LogWriter:
     on_synced: Callable[[], None]
     on_measured: Callable[[StorageFigures], None]
     on_failure: Callable[[BaseException], None]
-    on_written: Callable[[float], None] = lambda _: None
+    on_written: Callable[[Batch, float], None] = lambda _batch, _took_s: None
     worker: Worker = field(default_factory=WorkerThread)
+    clock: Callable[[], float] = time.monotonic
+    is_busy: bool = False
+    """The thread has work."""
     _has_started: bool = False
-    _busy: bool = False
     _calls: list[Callable[[], None]] = field(default_factory=list)
     _idle: asyncio.Future[None] | None = None
     """Set by `close`, which waits for it."""
 
     def kick(self) -> None:
         """Start the next batch, if there is something to write and no other is under way."""
-        if self._busy:
+        if self.is_busy:
             return
         if self._calls:
             # First, since under load there is always a batch; it comes once a snapshot, and costs as much as one batch.
@@ -136,6 +138,16 @@ class LogWriter:
             self._hand_over(partial(self._write, batch))
         elif self._idle is not None and not self._idle.done():
             self._idle.set_result(None)
+
+    def write_here(self, batch: Batch) -> float:
+        """Blocks the loop until the batch is on disk, and returns the seconds that this took. Calls nobody back."""
+        assert not self.is_busy
+        began_at = self.clock()
+        self.wal.write_unmarked(batch)
+        took_s = self.clock() - began_at
+        if self.watch.is_outdated(self.wal.size_bytes):
+            self.measure()
+        return took_s
 
     def compact(self, index: int) -> None:
         """Remove what a durable snapshot covers, as soon as the batch that is under way is written."""
@@ -148,50 +160,53 @@ class LogWriter:
 
     def measure(self) -> None:
         """Measure now, or after the work that is under way."""
-        if self._busy:
+        if self.is_busy:
             self.watch.is_due = True
         else:
             self._hand_over(partial(self._do, lambda: None))
 
     async def close(self) -> None:
         """Write what waits, then end the thread."""
+        await self._until_idle()
+        self._calls.append(self.wal.finish)
+        await self._until_idle()
+        self.worker.stop()
+
+    async def _until_idle(self) -> None:
         self._idle = asyncio.get_running_loop().create_future()
         self.kick()
         await self._idle
-        if self._has_started:
-            self.worker.stop()
 
     def _hand_over(self, work: Callable[[], None]) -> None:
-        self._busy = True
+        self.is_busy = True
         if not self._has_started:
             self._has_started = True
             self.worker.start(self.on_failure)
         self.worker.put(work)
 
-    def _written(self, batch: Batch, took_s: float) -> None:
-        self._busy = False
+    def _written(self, batch: Batch, took_s: float, figures: StorageFigures | None) -> None:
+        self.is_busy = False
         self.wal.mark_durable(batch)
-        self.on_written(took_s)
+        if figures is not None:
+            self.on_measured(figures)
+        self.on_written(batch, took_s)
         self.on_synced()
         self.kick()
 
     def _done(self, figures: StorageFigures) -> None:
-        self._busy = False
+        self.is_busy = False
         self.on_measured(figures)
         self.kick()
 
     # In the thread.
 
     def _write(self, batch: Batch) -> None:
-        began_at = time.perf_counter()
-        # After the callback the loop may hand over the next batch. It waits until this one is done.
-        self.wal.write_batch(
-            batch, lambda: self.worker.tell(partial(self._written, batch, time.perf_counter() - began_at))
-        )
-        figures = self.watch.written(self.wal.size_bytes)
-        if figures is not None:
-            self.worker.tell(partial(self.on_measured, figures))
+        began_at = self.clock()
+        self.wal.write_batch(batch)
+        took_s, log_bytes = self.clock() - began_at, self.wal.size_bytes
+        figures = self.watch.measure(log_bytes) if self.watch.is_outdated(log_bytes) else None
+        self.worker.tell(partial(self._written, batch, took_s, figures))
 
     def _do(self, work: Callable[[], None]) -> None:
         work()
-        self.worker.tell(partial(self._done, self.watch.measure()))
+        self.worker.tell(partial(self._done, self.watch.measure(self.wal.size_bytes)))

@@ -25,6 +25,7 @@ from structlog import get_logger
 from raftbook import __version__
 from raftbook.binary_format.orders import Submission
 from raftbook.config.cluster import Config
+from raftbook.engine import is_compiled
 from raftbook.errors import (
     BusyError,
     LogConflictError,
@@ -82,6 +83,7 @@ from raftbook.replication.network.transport import TcpPeerTransport
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
+from raftbook.replication.storage.write_ahead_log import Batch
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, Tick
@@ -144,9 +146,10 @@ class NodeService:
             watch=self._disk_watch,
             on_synced=self._synced,
             on_measured=self._measured,
-            on_written=self._measurements.sync_s.observe,
+            on_written=self._written,
             on_failure=on_failure,
             worker=log_worker or WorkerThread(),
+            clock=clock,
         )
         self._digesting = asyncio.Lock()
         self._stalls = StallMeter()
@@ -182,9 +185,10 @@ class NodeService:
         self._snapshots: NodeSnapshots
         self._freshness: Freshness
 
-    def attach(self, transport: TcpPeerTransport) -> None:
-        """Connect the node to its peers; before `start`."""
+    def attach(self, transport: TcpPeerTransport, settings: MemberSettings | None = None) -> None:
+        """Connect the node to its peers; before `start`. `settings` replace those of the configuration."""
         self._transport = transport
+        self._loop = asyncio.get_running_loop()
         self._member = Member(
             node_id=self.node_id,
             members=founders_of(self.config, self._kept_nodes.newest(self._folder.state)),
@@ -194,7 +198,7 @@ class NodeService:
             clock=self.clock,
             wall_clock_ns=self._wall_clock_ns,
             random_source=self._random,
-            settings=member_settings(self.config),
+            settings=settings or member_settings(self.config),
         )
         self._feed_keeper = FeedKeeper(
             lambda: self._member.state, events_kept=self.config.limits.feed_events_kept, run=self._run_guarded
@@ -226,7 +230,7 @@ class NodeService:
         stale_after_s = max(LEAST_STALE_AFTER_S, 2 * self.config.raft.fallback_timeout_s)
         self._freshness = Freshness(stale_after_s, self._member.state.exchange.time or self._wall_clock_ns())
         # Before anybody can submit anything. From now on the log writer's thread measures.
-        self._measured(self._disk_watch.measure())
+        self._measured(self._disk_watch.measure(self._folder.wal.size_bytes))
 
     def start(self) -> None:
         self._started_at = self.clock()
@@ -336,9 +340,9 @@ class NodeService:
         """The market data of what is applied now, and the latest updates of it."""
         return self._feed_keeper.feed
 
-    def listen_to_feed(self, listener: Callable[[], None]) -> None:
-        """`listener` is called whenever there is something new in it, once for a turn of the loop."""
-        self._feed_keeper.listen(listener)
+    def listen_to_feed(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
+        """See `FeedKeeper.listen`."""
+        self._feed_keeper.listen(listener, is_interested)
 
     @property
     def stale_since(self) -> int | None:
@@ -617,12 +621,21 @@ class NodeService:
     def _schedule_step(self) -> None:
         if not self._step_scheduled and not self._stopped:
             self._step_scheduled = True
-            asyncio.get_running_loop().call_soon(self._scheduled_step)
+            self._loop.call_soon(self._scheduled_step)
 
     def _scheduled_step(self) -> None:
         # Another one may have come before, and left nothing to do.
         if self._step_scheduled:
             self._step()
+
+    def _written(self, batch: Batch, took_s: float) -> None:
+        self._measurements.sync_s.observe(took_s)
+        self._member.lone_writes.note_sync(batch.size_bytes, took_s)
+        if self._member.lone_writes.needs_zeros():
+            self._write_zeros()
+
+    def _write_zeros(self) -> None:
+        self._writer.call(partial(self._folder.wal.write_zeros, self._member.lone_writes.zeros_bytes))
 
     def _synced(self) -> None:
         """What waited for the disk is on its way in this very turn: on every node, an order waits for it."""
@@ -634,19 +647,40 @@ class NodeService:
         self._step_scheduled = False
         if self._stopped:
             return
+        member, raft = self._member, self._member.raft
         try:
-            is_more_to_do = self._member.step()
-            # Before the log writer's thread begins, which would make this one wait for the interpreter.
+            self._transport.expect_flush()
+            if not raft.leads and self._write_lone_batch():
+                self._transport.flush()
+            is_more_to_do = member.step()
+            # Before anybody writes: the loop would stand still, or would have to wait for the interpreter.
             self._transport.flush()
-            self._writer.kick()
-            self._leadership_log.observe(self._member.raft)
+            if raft.leads and self._write_lone_batch():
+                is_more_to_do = is_more_to_do or raft.awaits_tick
+            else:
+                self._writer.kick()
+            self._leadership_log.observe(raft)
             if is_more_to_do:
                 self._schedule_step()
-            due_at = self._member.due_at
+            due_at = member.due_at
             if due_at < self._wakes_at:
                 self._sleep_until(due_at)
         except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
             self._fail(error)
+
+    def _write_lone_batch(self) -> bool:
+        """Write what waits here on the loop, if the member says so; True if it is on disk then."""
+        lone_writes = self._member.lone_writes
+        batch = None if self._writer.is_busy else lone_writes.take_batch()
+        if batch is None:
+            return False
+        self._pulse.work()
+        took_s = self._writer.write_here(batch)
+        lone_writes.written_by_loop(batch, took_s)
+        self._measurements.sync_s.observe(took_s)
+        if lone_writes.needs_zeros():
+            self._write_zeros()
+        return True
 
     def _sleep_until(self, due_at: float) -> None:
         if self._waking is not None:
@@ -660,7 +694,7 @@ class NodeService:
         self._step()
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> asyncio.TimerHandle:
-        return asyncio.get_running_loop().call_later(delay_s, self._on_timer, self.clock() + delay_s, action)
+        return self._loop.call_later(delay_s, self._on_timer, self.clock() + delay_s, action)
 
     def _on_timer(self, due_at: float, action: Callable[[], None]) -> None:
         late_s = self._stalls.timer_came(due_at, self.clock())
@@ -681,6 +715,8 @@ class NodeService:
             self._fail(error)
 
     def _on_beat(self) -> None:
+        if self._member.lone_writes.needs_mark():
+            self._writer.call(self._folder.wal.mark)
         self._snapshots.tell()
         self._run_guarded(self._snapshots.install_if_due)
 
@@ -799,6 +835,8 @@ class NodeService:
 
 SNAPSHOT_LOG_BYTES: Final = 64 * 1024 * 1024
 RETAIN_LOG_BYTES: Final = 32 * 1024 * 1024
+MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
+"""A node executes an entry without a pause. A full one takes about 10 ms in either build."""
 
 
 def member_settings(config: Config) -> MemberSettings:
@@ -817,7 +855,7 @@ def member_settings(config: Config) -> MemberSettings:
             peer_max_items=limits.intake_max_items * len(config.nodes),
             peer_max_bytes=limits.intake_max_bytes * len(config.nodes),
         ),
-        sequencer=SequencerLimits(max_in_flight=limits.max_in_flight_entries, max_entry_bytes=limits.max_entry_bytes),
+        sequencer=SequencerLimits(limits.max_in_flight_entries, limits.max_entry_bytes, MAX_ENTRY_COMMANDS),
         founders=tuple(encode_command(node.to_command()) for node in config.founders),
         founding_commands=tuple(map(encode_command, config.founding_commands)),
         snapshot_entries=limits.snapshot_entries,

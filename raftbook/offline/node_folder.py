@@ -74,9 +74,25 @@ _OPENING_ATTEMPTS: Final = 50
 """Names change only when a segment begins or a snapshot is done, every few seconds. Opening takes microseconds."""
 
 
+_SEARCHED_AT_ONCE: Final = 64 * 1024
+
+
+def where_zeros_begin(descriptor: int, size_bytes: int) -> int:
+    """Searches from the end, so all before that place had been written when it was found."""
+    end = size_bytes
+    while end > 0:
+        start = max(0, end - _SEARCHED_AT_ONCE)
+        if written := os.pread(descriptor, end - start, start).rstrip(b"\0"):
+            return start + len(written)
+        end = start
+    return 0
+
+
 class _OpenFile(NamedTuple):
     descriptor: int
     size_bytes: int
+    written_bytes: int
+    """After them, it had only zeros."""
 
 
 class ReadOnlyDisk:
@@ -84,6 +100,8 @@ class ReadOnlyDisk:
 
     All files are opened at the start, and their lengths noted. After that, a running node can do what it likes: what it
     appends comes after the noted length, and a file that it removes or replaces stays readable through its descriptor.
+    A node also writes over the zeros at the end of its log, from front to back. So it is noted where the zeros begin,
+    and from there on the file reads as zeros. Otherwise a reader could find a hole before newer records.
     When all files are open, the folder is listed again. If its names have changed, all files are opened again.
 
     Nothing is created, locked or written, so the file system may be read-only. `close` closes the files. Safe for
@@ -120,15 +138,17 @@ class ReadOnlyDisk:
         return self._files[name].size_bytes
 
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
-        descriptor, noted_bytes = self._files[name]
+        descriptor, noted_bytes, written_bytes = self._files[name]
         end = noted_bytes if size_bytes is None else min(noted_bytes, offset + size_bytes)
         pieces = []
         try:
-            while offset < end and (piece := os.pread(descriptor, end - offset, offset)):
+            while offset < (stop := min(end, written_bytes)) and (piece := os.pread(descriptor, stop - offset, offset)):
                 pieces.append(piece)
                 offset += len(piece)
         except OSError as error:
             raise self._refusal(error, name) from error
+        if written_bytes <= offset < end:
+            pieces.append(bytes(end - offset))
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
     def close(self) -> None:
@@ -145,7 +165,9 @@ class ReadOnlyDisk:
         with contextlib.suppress(FileNotFoundError):
             for name in names:
                 descriptor = os.open(self._folder / name, os.O_RDONLY | os.O_CLOEXEC)
-                self._files[name] = _OpenFile(descriptor, os.fstat(descriptor).st_size)
+                self._files[name] = _OpenFile(descriptor, 0, 0)  # So that it is closed if reading fails.
+                size_bytes = os.fstat(descriptor).st_size
+                self._files[name] = _OpenFile(descriptor, size_bytes, where_zeros_begin(descriptor, size_bytes))
             return True
         return False
 

@@ -97,7 +97,7 @@ def node_to_json(node: StoredNode) -> Json:
                 "name": segment.name,
                 "size_bytes": segment.size_bytes,
                 "records": segment.record_count,
-                "unread_bytes": segment.size_bytes - segment.whole_bytes,
+                "unread_bytes": segment.unread_bytes,
             }
             for segment in node.segments
         ],

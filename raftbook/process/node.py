@@ -136,7 +136,8 @@ async def _serve(
         api_listener.listen(LISTEN_BACKLOG)
     except OSError as error:
         raise ListenAddress.for_clients(node_id, node.api).failure(error) from error
-    service = NodeService(config, node_id, folder, on_failure=halt, random_source=random.SystemRandom())
+    random_source = random.Random()  # noqa: S311 (the system seeds it; it draws timeouts and the public id of a cluster)
+    service = NodeService(config, node_id, folder, on_failure=halt, random_source=random_source)
     transport = TcpPeerTransport(
         node_id=node_id,
         cluster=config.cluster.name,

@@ -66,7 +66,7 @@ def decode_voters(command: bytes) -> Voters | None:
 
 def is_majority(voters: Voters, nodes: Collection[str]) -> bool:
     """Whether `nodes`, among which there may be others, are more than half of `voters`."""
-    return 2 * sum(voter in nodes for voter in voters) > len(voters)
+    return 2 * len({*voters}.intersection(nodes)) > len(voters)
 
 
 class Follower(NamedTuple):

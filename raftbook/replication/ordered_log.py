@@ -22,6 +22,8 @@ class RaftSettings(NamedTuple):
     window_bytes: int = 8 * 1024 * 1024
     apply_slice_s: float = 0.005
     """Longest time that one tick spends on committed entries, so that heartbeats go out during a long replay."""
+    notice_wait_s: float = 0.002
+    """How long a busy leader holds a commit notice back, since its next append says the same (commit_notices.py)."""
 
 
 class LogStatus(NamedTuple):

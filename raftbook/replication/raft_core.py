@@ -57,7 +57,7 @@ class RaftCore:
     @property
     def leader(self) -> str | None:
         node = self._core._SyncObj__raftLeader
-        return None if node is None else str(node.id)
+        return None if node is None else str(node.node_id)
 
     @property
     def commit_index(self) -> int:

@@ -4,8 +4,7 @@ It does no I/O of its own and knows no event loop. Whoever drives it
 
 - hands in what arrives: `connected`, `disconnected`, `received`;
 - calls `tick` after each of these, when `due_at` has come, and at once while `is_behind`;
-- writes the write-ahead log's batches to disk, elsewhere and as often as there is one, and calls `synced` after each,
-  then `tick`;
+- writes the write-ahead log's batches to disk as often as there is one, and calls `synced` after each, then `tick`;
 - prepares an `installation` where there is one, elsewhere, and calls `install`.
 
 **Nothing that promises durability leaves before its bytes are on disk** (outbox.py).
@@ -18,6 +17,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
+from raftbook.replication.commit_notices import CommitNotices
 from raftbook.replication.elections import Ballot, HandOver, Standing, choose_successor
 from raftbook.replication.guard import (
     Comparison,
@@ -54,6 +54,7 @@ from raftbook.replication.storage.snapshot_store import SnapshotInfo, SnapshotSt
 from raftbook.replication.storage.write_ahead_log import WriteAheadLog
 
 _OUTVOTED: Final = "another node stood for election in a later term"
+_NEVER: Final = float("inf")
 
 
 class RaftNode:
@@ -110,7 +111,7 @@ class RaftNode:
         """How large a snapshot from the leader was, for which the disk had no room."""
         self.is_old_copy = False
         """A peer has shown that this process began with less than the node once had."""
-        self._announced_index = 0
+        self._notices = CommitNotices(settings.notice_wait_s)
         self._synced_position = wal.durable_position
         self._synced_at = clock()
         self._leader_heard_at = float("-inf")
@@ -119,7 +120,7 @@ class RaftNode:
         self._hand_over: HandOver | None = None
         self._handed_over_term = 0
         """The last term for which this member stood at its leader's wish."""
-        self._replicator = Replicator(journal, transport.send, settings)
+        self._replicator = Replicator(journal, self._send_append, settings)
         self._replicator.voters = self.voters
         self._sender = SnapshotSender(snapshots, transport.send)
         self._collector = SnapshotCollector(snapshots)
@@ -238,12 +239,16 @@ class RaftNode:
 
     @property
     def due_at(self) -> float:
-        """When `tick` has something to do if nothing else happens before, on the clock: a heartbeat or an election."""
-        due_at = self._core.leader_due_at if self.leads else self._election_deadline
+        """When `tick` has something to do if nothing else happens before, on the clock: a message or an election."""
+        due_at = min(self._core.leader_due_at, self._notices.due_at) if self.leads else self._election_deadline
         return due_at if self._hand_over is None else min(due_at, self._hand_over.deadline)
 
-    def propose(self, entry: bytes) -> int:
-        """Append `entry` to the log of the leader that this node is; returns its index."""
+    def propose(self, entry: bytes, entered_at: Sequence[str] = ()) -> int:
+        """Append `entry` to the log of the leader that this node is; returns its index.
+
+        `entered_at` are the nodes whose clients wait for it.
+        """
+        self._notices.proposed(self._journal.last_index + 1, entered_at, self._clock())
         return self._propose(REGULAR_COMMAND + entry)
 
     def propose_cluster_id(self, cluster_id: str) -> int:
@@ -274,6 +279,8 @@ class RaftNode:
             self._ask_for_pre_votes()
         self._core.tick()
         self._journal.committed(self._core.commit_index)
+        if self.leads and self._notices.due_at < _NEVER:
+            self._send_notices()
         self._begin_installation()
         if led and not self.leads:
             self.resignation = f"it had no answer from a majority for {self._settings.fallback_timeout_s:g} s"
@@ -321,6 +328,11 @@ class RaftNode:
         if self.leads:
             for peer in self._connected_voters:
                 self._core.set_match_index(peer, self._replicator.countable_match(peer))
+
+    def stood_still(self, duration_s: float) -> None:
+        """The driver could read no message for so long. That is no sign that the leader was silent."""
+        self._election_deadline += duration_s
+        self._leader_heard_at += duration_s
 
     def connected(self, peer: str, hello: Hello) -> None:
         self._standing.greeted(peer, peer_is_fresh=hello.fresh)
@@ -404,6 +416,11 @@ class RaftNode:
     @property
     def _connected_voters(self) -> tuple[str, ...]:
         return tuple([peer for peer in self._transport.connected if peer in self.voters])
+
+    @property
+    def is_dispensable(self) -> bool:
+        """The other voters that are connected are a majority without this member."""
+        return is_majority(self.voters, self._connected_voters)
 
     @property
     def _followers(self) -> tuple[str, ...]:
@@ -709,14 +726,14 @@ class RaftNode:
     def apply_committed(self) -> None:
         """Apply what is committed and on this node's disk, for at most a slice of time.
 
-        A leader tells its followers first, so that all nodes apply at the same time.
+        A leader first sends the notices that are due, so that those nodes apply at the same time.
         """
         limit = self.commit_index
         if self._core.applied_index >= limit:
             return
-        if self.leads and self._announced_index < limit:
-            self._announced_index = limit
-            self._transport.send_many(self._connected_voters, CommitNotice(self._core.term, limit))
+        if self.leads and self._notices.commit_index < limit:
+            self._notices.committed(limit, self._clock())
+            self._send_notices()
             for peer in self._followers:
                 if peer not in self.voters:
                     self._replicate_to(peer)
@@ -746,10 +763,19 @@ class RaftNode:
             self._sender.forget_all()
             self._collector.abort()
             self._replicator.lead(self._core.term, self._followers, noop_index)
-            self._announced_index = 0
+            self._notices = CommitNotices(self._settings.notice_wait_s)
             self.resignation = _OUTVOTED
         for peer in self._followers:
             self._replicate_to(peer)
+
+    def _send_append(self, peer: str, append: AppendEntries) -> bool:
+        self._notices.told(peer, append.commit_index)
+        return self._transport.send(peer, append)
+
+    def _send_notices(self) -> None:
+        peers = self._notices.take_due(self._connected_voters, self._clock())
+        if peers:
+            self._transport.send_many(peers, CommitNotice(self._core.term, self._notices.commit_index))
 
     def _replicate_to(self, peer: str) -> None:
         self._replicator.replicate(peer, self.commit_index, self._clock())

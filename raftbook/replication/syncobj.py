@@ -14,7 +14,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 from importlib.metadata import version
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, Self
 
 import pysyncobj.syncobj
 from pysyncobj import SyncObj, SyncObjConf
@@ -57,14 +57,19 @@ def use_clock(clock: Callable[[], float]) -> Callable[[], float]:
     return before
 
 
-class PeerNode(Node):  # type: ignore[misc]
-    """A member whose hash is its number: the core keeps peers in sets, whose order must not depend on the hash seed."""
+class PeerNode(int, Node):  # type: ignore[misc]
+    """A member that is its number: the core keeps peers in sets, whose order must not depend on the hash seed.
 
-    def __init__(self, node_id: str, number: int) -> None:
-        super().__init__(node_id, number=number)
+    The core hashes and compares peers many times for each entry, and `int` does that without a call of Python.
+    """
 
-    def __hash__(self) -> int:
-        return int(self.number)
+    node_id: str
+
+    def __new__(cls, _node_id: str, number: int) -> Self:
+        return int.__new__(cls, number)
+
+    def __init__(self, node_id: str, _number: int) -> None:
+        Node.__init__(self, node_id, node_id=node_id)
 
 
 class _JournalAdapter(PySyncObjJournal):  # type: ignore[misc]

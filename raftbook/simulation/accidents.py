@@ -18,7 +18,7 @@ from raftbook.replication.ordered_log import RaftSettings
 from raftbook.simulation.accident_checks import AccidentChecks
 from raftbook.simulation.clients import hand_in
 from raftbook.simulation.faults import add_node
-from raftbook.simulation.life import DEFAULT_STEPS, NEVER, Outcome
+from raftbook.simulation.life import DEFAULT_STEPS, NEVER, Outcome, draw_writing
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.machine import CLUSTER_NAME
 from raftbook.simulation.world.node import SimulatedNode
@@ -226,7 +226,8 @@ def live_with_accidents(
     seed: int, *, steps: int = DEFAULT_STEPS, member_count: int | None = None, story: list[str] | None = None
 ) -> Outcome:
     """As `life.live`. The cluster need not work at the end."""
-    with SimulatedCluster(seed=seed, settings=draw_settings(seed, member_count), checks=AccidentChecks) as cluster:
+    settings = draw_writing(seed, draw_settings(seed, member_count))
+    with SimulatedCluster(seed=seed, settings=settings, checks=AccidentChecks) as cluster:
         cluster.story, checks = story, cluster.checks
         assert isinstance(checks, AccidentChecks)
         operator = Operator(cluster, checks)

@@ -335,7 +335,7 @@ class Nemesis:
         self._later(self._random.uniform(0.1, 2.0), node.resume_disk)
 
     def _write_error(self, node: SimulatedNode) -> None:
-        node.disk.error_after["append"] = self._random.randrange(10)
+        node.disk.error_after["append"] = node.disk.error_after["overwrite"] = self._random.randrange(10)
 
     def _sync_error(self, node: SimulatedNode) -> None:
         """The data of this sync is lost, although a later sync succeeds."""
@@ -371,7 +371,13 @@ class Nemesis:
     def _enter(self, command: Command) -> bool:
         """An operator enters it at some node, and does not wait for the answer."""
         sequences: list[int | None] = []
-        self._at_process(lambda node: node.run(lambda: sequences.append(hand_in(node, [command]))))()
+
+        def enter(node: SimulatedNode) -> None:
+            # A blocked node would take it later, when the cluster may no longer survive it.
+            if not node.is_blocked:
+                node.run(lambda: sequences.append(hand_in(node, [command])))
+
+        self._at_process(enter)()
         return any(sequences)
 
     def _add_node(self) -> bool:

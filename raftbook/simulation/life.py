@@ -21,7 +21,7 @@ from raftbook.simulation.workload import OrderFlow
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.node import SimulatedNode
 from raftbook.simulation.world.replay import require
-from raftbook.simulation.world.settings import ClusterSettings
+from raftbook.simulation.world.settings import FAST_SYNCS_S, ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import CancelAll
 
@@ -114,6 +114,22 @@ def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
     )
 
 
+def draw_writing(seed: int, settings: ClusterSettings) -> ClusterSettings:
+    """How the nodes of that seed write their logs.
+
+    In every third life, they do as earlier releases: they write no zeros, and no commit notice waits. In half of the
+    others, the disks are so fast that a node's loop writes small batches itself.
+    """
+    if seed % 3 == 0:
+        return settings._replace(raft=settings.raft._replace(notice_wait_s=0.0))
+    draw = random.Random(f"{seed}/writing")  # noqa: S311 (repeatable numbers are wanted)
+    return settings._replace(
+        raft=settings.raft._replace(notice_wait_s=draw.choice((settings.raft.notice_wait_s, 0.02))),
+        sync_s=FAST_SYNCS_S if seed % 3 == 2 else settings.sync_s,
+        zeros_bytes=draw.choice((1_000, 10_000)),
+    )
+
+
 def draw_exotic_share(seed: int) -> float:
     """The share of commands for other things than limit and market orders. If it is 0, nothing expires."""
     return random.Random(f"{seed}/orders").choice((0.0, 0.2, 0.5, 0.8))  # noqa: S311 (repeatable numbers are wanted)
@@ -127,7 +143,7 @@ def live(
     Raises:
         AssertionError: a promise was broken (InvariantError), or the code's own assertion failed.
     """
-    with SimulatedCluster(seed=seed, settings=draw_settings(seed, member_count)) as cluster:
+    with SimulatedCluster(seed=seed, settings=draw_writing(seed, draw_settings(seed, member_count))) as cluster:
         cluster.story = story
         random_source, exotic_share = cluster.random, draw_exotic_share(seed)
         nemesis = Nemesis(cluster, exotic_share)

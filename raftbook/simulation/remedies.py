@@ -35,7 +35,7 @@ from raftbook.replication.replicator import Replicator
 from raftbook.replication.snapshot_transfer import Installation
 from raftbook.replication.storage import log_records, write_ahead_log
 from raftbook.replication.storage.log_records import SegmentReader
-from raftbook.replication.storage.log_segments import LogImage
+from raftbook.replication.storage.log_segments import LogImage, segment_name
 from raftbook.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.life import Life, live
@@ -230,8 +230,9 @@ def _compact_first(write_snapshot: Any, writers: SimulatedWriters, index: int, t
 
 
 @_remedy("data that no record confirms is written again", PYSYNCOBJ, write_ahead_log, "rewrite_segment")
-def _trusting_rewrite(_: Any, _disk: Any, image: LogImage) -> None:
+def _trusting_rewrite(_: Any, disk: Any, image: LogImage) -> None:
     """What can be read is taken to be on the disk."""
+    disk.truncate(segment_name(image.number), image.size_bytes)
     image.is_vouched_for = True
 
 

@@ -21,6 +21,8 @@ PACKAGE = Path(raftbook.__file__).parent
 ORDERS = 30
 ALWAYS_AT_WORK = {"node/pulse.py", "node/garbage_collector.py", "node/snapshots.py", "vocabulary/types.py"}
 """Types, and what a node does every 10 ms. On a slow machine, an order takes longer than that."""
+WITH_A_FAST_DISK = {"replication/membership.py"}
+"""Only then does the node ask whether the other voters are a majority."""
 
 
 def named_files():
@@ -65,5 +67,5 @@ async def test_the_path_of_an_order_is_the_documented_one(tmp_path):
         passed = [await files_passed(stream, number) for number in range(ORDERS)]
 
     by_all, by_any = set.intersection(*passed), set.union(*passed)
-    assert not by_all - ALWAYS_AT_WORK - named_files(), "the page does not name these files"
+    assert not by_all - ALWAYS_AT_WORK - WITH_A_FAST_DISK - named_files(), "the page does not name these files"
     assert not named_files() - by_any, "an order does not pass these files"

@@ -35,7 +35,7 @@ def make_cluster(member_count=3, *, has_id=True, **settings):
     founders = tuple(encode_command(add_node(f"n{number + 1}", is_voter=True)) for number in range(member_count))
     earlier = {} if has_id else {"earlier_releases": 9, "earlier_level": ID_LEVEL - 1}
     settings = ClusterSettings(member_count=member_count, founders=founders, **earlier, **settings)
-    return SimulatedCluster(seed=1, settings=settings, checks=AccidentChecks)
+    return SimulatedCluster(seed=2, settings=settings, checks=AccidentChecks)
 
 
 def trade(cluster, count, *among):

@@ -24,11 +24,24 @@ async def test_reports_come_first_and_what_a_turn_applies_is_told_once():
 
     await enter("instrument", "add_instrument", ACME)
     await asyncio.sleep(1)
-    service.listen_to_feed(lambda: told.append(f"feed at {service.feed.sequence('ACME')}"))
+    service.listen_to_feed(lambda: told.append(f"feed at {service.feed.sequence('ACME')}"), lambda: True)
     told.clear()
     await asyncio.gather(*(enter(f"report {number}", "new", order(f"b{number}")) for number in range(3)))
     await asyncio.sleep(1)
     assert told == ["report 0", "report 1", "report 2", "feed at 4"]
+
+
+async def test_the_feed_takes_no_turn_of_the_loop_while_no_listener_is_interested():
+    turns, interests = [], [False, False]
+    keeper = FeedKeeper(StateMachine, events_kept=10, run=turns.append)
+    for number in range(2):
+        keeper.listen(lambda: None, lambda number=number: interests[number])
+    for index, expected in ((1, 0), (2, 1)):
+        keeper.applied(index)
+        for _ in range(3):
+            await asyncio.sleep(0)
+        assert len(turns) == expected
+        interests[1] = True
 
 
 async def test_the_feed_holds_all_that_is_applied_whenever_it_is_asked_for():

@@ -51,6 +51,8 @@ class Peers:
     def send_many(self, peers: tuple[str, ...], message: Message) -> tuple[str, ...]:
         return tuple(peer for peer in peers if self.send(peer, message))
 
+    def expect_flush(self) -> None: ...
+
     def flush(self) -> None: ...
 
     def set_peers(self, peers: Mapping[str, tuple[tuple[str, int], ...]]) -> None:

@@ -55,9 +55,9 @@ class Watch(DiskWatch):
         self.is_due = False
         self.threads: list[str] = []
 
-    def measure(self) -> StorageFigures:
+    def measure(self, log_bytes: int) -> StorageFigures:
+        super().measure(log_bytes)
         self.threads.append(threading.current_thread().name)
-        self.is_due = False
         return StorageFigures(len(self.threads), 0)
 
 
@@ -124,29 +124,31 @@ class TestLogWriter:
         assert index < 1000
         await writer.close()
 
-    async def test_who_waits_for_a_batch_hears_of_it_before_anything_else_is_done(self):
-        disk = SlowDisk()
+    async def test_the_thread_has_left_the_disk_when_the_loop_hears_of_a_batch(self):
+        """The loop may write the next one at once."""
+        disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
-        marking = threading.Event()
-        marked = threading.Event()
-
-        def append_slowly(name: str, data: bytes, *, may_use_reserve: bool = False) -> None:
-            if marking.is_set():
-                assert marked.wait(10)
-            SimulatedDisk.append(disk, name, data, may_use_reserve=may_use_reserve)
-            marking.set()
-
-        disk.append = append_slowly  # type: ignore[method-assign]
-        writer = make_writer(wal)
-        wal.append(1, 1, b"entry")
-        writer.kick()
-        await until(lambda: wal.durable_index == 1)
-        assert not marked.is_set(), "the log has not noted yet that the batch is there"
-        wal.append(2, 1, b"the next")
-        writer.kick()
-        marked.set()
-        await until(lambda: wal.durable_index == 2)
+        watch, seen = Watch(), []
+        writer = make_writer(wal, watch=watch, on_synced=lambda: seen.append((wal.lacks_mark, len(watch.threads))))
+        wal.append(1, 1, bytes(1 << 20))
         await writer.close()
+        assert seen == [(False, 1)]
+
+    async def test_the_loop_only_writes_and_syncs_and_leaves_the_rest_to_the_thread(self):
+        disk = SimulatedDisk()
+        wal, _ = WriteAheadLog.open(disk, IDENTITY)
+        watch, done = Watch(), []
+        writer = make_writer(wal, watch=watch)
+        disk.on_operation = lambda operation, _name: done.append((operation, threading.current_thread().name))
+        wal.append(1, 1, b"entry")
+        watch.is_due = True
+        batch = wal.take_batch()
+        writer.write_here(batch)
+        wal.mark_durable(batch)
+        await writer.close()
+        assert done == [("append", "MainThread"), ("sync", "MainThread"), ("append", "log-writer")]
+        assert set(watch.threads) == {"log-writer"}
+        assert not wal.lacks_mark
 
     async def test_the_disk_is_measured_on_demand_and_where_a_batch_makes_it_due_in_the_writers_thread(self):
         disk = SlowDisk()
@@ -174,7 +176,7 @@ class TestLogWriter:
 
     async def test_a_disk_that_cannot_be_measured_halts_the_node(self):
         class Failing(Watch):
-            def measure(self) -> StorageFigures:
+            def measure(self, _log_bytes: int) -> StorageFigures:
                 raise StorageError("cannot measure")
 
         wal, _ = WriteAheadLog.open(SimulatedDisk(), IDENTITY)

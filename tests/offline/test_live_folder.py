@@ -82,12 +82,13 @@ class TestNothingChanges:
 
 class TestWhileItIsWritten:
     def test_every_reading_is_a_moment_of_the_log(self, written):
-        """A writer appends, begins segments, takes snapshots, compacts and truncates without a pause."""
+        """A writer writes over zeros, begins segments, takes snapshots, compacts and truncates without a pause."""
         stop, failures = threading.Event(), []
 
         def write():
             try:
                 while not stop.is_set():
+                    written.log.write_zeros(2_000)
                     written.enter_orders(7)
                     written.snapshot()
                     written.log.compact(max(written.log.last_index - 10, written.snapshots.indexes()[0][0]))
@@ -157,6 +158,17 @@ class TestReadOnlyDisk:
         assert disk.path("a") == str(tmp_path / "a")
         disk.close()
         assert disk.names() == []
+
+    @pytest.mark.parametrize("zero_bytes", [10, 200_000])
+    def test_what_replaces_zeros_later_is_not_seen(self, tmp_path, zero_bytes):
+        before = b"01\x003" + bytes(zero_bytes)
+        (tmp_path / "a").write_bytes(before)
+        disk = ReadOnlyDisk(tmp_path, lambda _: True)
+        with (tmp_path / "a").open("r+b") as file:
+            file.seek(4)
+            file.write(b"more")
+        assert (disk.read("a"), disk.read("a", 3, 3), disk.read("a", 5, 2)) == (before, b"3\0\0", b"\0\0")
+        disk.close()
 
     def test_names_that_change_while_they_are_opened_are_opened_anew(self, tmp_path):
         (tmp_path / "a").write_bytes(b"1")

@@ -20,9 +20,10 @@ from structlog.testing import capture_logs
 
 from raftbook.config.cluster import ClusterConfig, Config, LimitsConfig, NodeConfig, RaftConfig
 from raftbook.errors import NotReadyError
+from raftbook.member.lone_writes import DISTRUST_S
 from raftbook.member.releases import BEFORE_LEVELS
 from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.service import NodeService
+from raftbook.node.service import NodeService, member_settings
 from raftbook.replication.network.binding import successor_of
 from raftbook.replication.network.messages import PROTOCOL_VERSION, Hello, WallClock
 from raftbook.replication.syncobj import use_clock
@@ -114,6 +115,9 @@ class _Transport:
     def send_many(self, peers, message) -> tuple[str, ...]:
         return tuple(peer for peer in peers if self.send(peer, message))
 
+    def expect_flush(self) -> None:
+        pass
+
     def flush(self) -> None:
         pass
 
@@ -154,7 +158,9 @@ class MemoryNode(NodeService):
             new_history=DirectHistory,
         )
         use_clock(self.clock)
-        self.attach(_Transport(cluster, node_id))
+        settings = member_settings(config)
+        # A notice that waits for the clock would never leave.
+        self.attach(_Transport(cluster, node_id), settings._replace(raft=settings.raft._replace(notice_wait_s=0.0)))
         cluster[node_id] = self
         if _cluster is None:
             with capture_logs():
@@ -254,6 +260,7 @@ class MemoryNode(NodeService):
     def stall(self) -> None:
         """Its disk hangs: it takes commands, and executes none."""
         self.cluster_nodes.run()
+        self._member.lone_writes.note_sync(0, DISTRUST_S)  # So the worker writes, and the test's loop goes on.
         self._worker.held = self._worker.held or []
 
     def resume(self) -> None:

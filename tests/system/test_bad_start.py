@@ -225,7 +225,7 @@ def test_a_configuration_that_is_not_there(used_node):
 def test_a_log_with_a_flipped_byte_before_its_end(used_node):
     (segment,) = used_node.data.glob("log-*")
     raw = bytearray(segment.read_bytes())
-    raw[len(raw) // 2] ^= 0x01
+    raw[len(raw.rstrip(b"\0")) // 2] ^= 0x01
     segment.write_bytes(raw)
     sentence = refused_start(used_node.folder, *start_options(used_node))
     assert segment.name in sentence

@@ -105,7 +105,7 @@ async def test_a_damaged_node_is_rebuilt_from_its_peers_within_the_command(make_
             cluster.kill(damaged)
             segment = max(cluster.data_folder(damaged).glob("log-*"))
             raw = bytearray(segment.read_bytes())
-            raw[len(raw) // 2] ^= 0x01
+            raw[len(raw.rstrip(b"\0")) // 2] ^= 0x01
             segment.write_bytes(raw)
             dump = ("log", "dump", "--data-dir", str(cluster.data_folder(damaged)), "-o", "json")
             dumped = await asyncio.to_thread(raftbook, *dump, folder=cluster.folder)

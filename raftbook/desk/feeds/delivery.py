@@ -315,6 +315,9 @@ class Delivery:
 
     # Delivering.
 
+    def has_subscribers(self) -> bool:
+        return bool(self._groups)
+
     def changed(self) -> None:
         """Called when the feed has new updates."""
         if not self._groups:

@@ -188,7 +188,7 @@ class TimeoutNow(_Array, frozen=True, tag=12):
 class CommitNotice(_Array, frozen=True, tag=13):
     """The leader of `term` has committed its log up to `commit_index`.
 
-    Sent at once, so that all nodes apply at the same time. Not answered, and it may get lost: every append says it too.
+    It is not answered, and it may get lost: every append says it too. commit_notices.py decides when it is sent.
     """
 
     term: Natural

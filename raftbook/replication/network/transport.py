@@ -216,12 +216,12 @@ class PeerConnection(asyncio.Protocol):
         self._owner.connection_opened(self)
 
     def data_received(self, data: bytes) -> None:
-        if self.state is State.CLOSED:
+        if self.closed:
             return
         self._received_at_s = self._loop.time()
         try:
             self._decoder.receive(data)
-            while not self.closed and (payload := self._decoder.next_payload()) is not None:
+            while self.state is not State.CLOSED and (payload := self._decoder.next_payload()) is not None:
                 self._payload_received(payload)
         except ProtocolError as error:
             self.close(f"it violated the protocol: {error}")
@@ -316,7 +316,10 @@ class PeerConnection(asyncio.Protocol):
 
     def _write(self, epoch: int, payload: bytes) -> None:
         if not self._outgoing:
-            self._loop.call_soon(self.flush)
+            owner = self._owner
+            if not owner.unflushed and not owner.is_flush_expected:
+                self._loop.call_soon(owner.flush)
+            owner.unflushed.append(self)
         self._outgoing.append(frame_header(epoch, payload))
         if payload:
             self._outgoing.append(payload)
@@ -326,7 +329,7 @@ class PeerConnection(asyncio.Protocol):
         """Write what `send` took."""
         if not self._outgoing:
             return
-        if not self.closed:
+        if self.state is not State.CLOSED:
             self._sent_at_s = self._loop.time()
             self._transport.writelines(self._outgoing)
         self._outgoing = []
@@ -418,6 +421,7 @@ class TcpPeerTransport:
         self._tls = tls
         self._log = log.bind(node_id=node_id)
         self._stopping = False
+        self.is_flush_expected = False
         self._acceptor: Acceptor | None = None
         self._knocking: dict[asyncio.Task[None], str] = {}
         """The handshakes of TLS with strangers, the oldest first -> their sources."""
@@ -426,8 +430,10 @@ class TcpPeerTransport:
         self._strangers: dict[PeerConnection, str] = {}
         """Accepted and in the handshake of ours, the oldest first -> their sources."""
         self._established: dict[str, PeerConnection] = {}
-        self._connected: tuple[str, ...] | None = ()
-        """What `connected` says; None where that is to be found out anew."""
+        self.connected: tuple[str, ...] = ()
+        """The peers that can be sent to, sorted."""
+        self.unflushed: list[PeerConnection] = []
+        """The connections that were given something since the last `flush`."""
         self._newest: tuple[Message | None, bytes] = (None, b"")
         """What was encoded last."""
         self._faults: dict[str, list[str]] = {}
@@ -476,15 +482,6 @@ class TcpPeerTransport:
         return self._acceptor.port
 
     @property
-    def connected(self) -> tuple[str, ...]:
-        """The peers that can be sent to, sorted. O(1) as long as they are the same: it is asked ten times an order."""
-        if self._connected is None:
-            self._connected = tuple(
-                sorted(peer for peer, end in self._established.items() if end.state is State.ESTABLISHED)
-            )
-        return self._connected
-
-    @property
     def foreign(self) -> dict[str, str]:
         """The nodes with a log that were kept out lately, and why: they belong to another cluster, or run twice."""
         since_s = self._loop.time() - _FOREIGN_KEPT_S
@@ -492,24 +489,29 @@ class TcpPeerTransport:
 
     def send(self, peer: str, message: Message) -> bool:
         connection = self._established.get(peer)
-        return connection is not None and connection.send(self._encoded(message))
+        if connection is None:
+            return False
+        # Messages never change, so one that goes to several peers in turn is encoded for the first of them.
+        if message is not self._newest[0]:
+            self._newest = (message, encode(message))
+        return connection.send(self._newest[1])
 
     def send_many(self, peers: Sequence[str], message: Message) -> tuple[str, ...]:
         return tuple([peer for peer in peers if self.send(peer, message)])
 
-    def _encoded(self, message: Message) -> bytes:
-        """Messages never change, so one that goes to several peers in turn is encoded for the first of them."""
-        if message is not self._newest[0]:
-            self._newest = (message, encode(message))
-        return self._newest[1]
+    def expect_flush(self) -> None:
+        """The caller will call `flush` before it returns to the loop. So what it sends needs no turn of the loop."""
+        self.is_flush_expected = True
 
     def flush(self) -> None:
-        for connection in self._established.values():
-            connection.flush()
+        self.is_flush_expected = False
+        while self.unflushed:
+            self.unflushed.pop(0).flush()
 
     async def stop(self) -> None:
         """Write what was sent, as far as the peers take it in `drain_timeout_s`, and end all connections."""
         self._stopping = True
+        self.flush()
         diallers = tuple(self._diallers.values())
         for dialler in diallers:
             dialler.cancel()
@@ -624,8 +626,8 @@ class TcpPeerTransport:
     # What connections tell.
 
     def connection_changed(self) -> None:
-        """One can be sent to no longer."""
-        self._connected = None
+        """One can be sent to, or no longer."""
+        self.connected = tuple(sorted(peer for peer, end in self._established.items() if not end.closed))
 
     def connection_opened(self, connection: PeerConnection) -> None:
         self._open[connection] = None
@@ -720,7 +722,7 @@ class TcpPeerTransport:
             earlier.close("a newer connection replaced it")
             self._on_disconnected(peer)
         self._established[peer] = connection
-        self._connected = None
+        self.connection_changed()
         self._faults.pop(peer, None)
         self._foreign.pop(peer, None)
         self._log.info(
@@ -747,7 +749,7 @@ class TcpPeerTransport:
         self._strangers.pop(connection, None)
         if connection.hello is not None and self._established.get(connection.peer) is connection:
             del self._established[connection.peer]
-            self._connected = None
+            self.connection_changed()
             self._log.warning("peer_disconnected", peer=connection.peer, reason=connection.close_reason)
             self._on_disconnected(connection.peer)
         elif connection.dialled is not None:

@@ -1,11 +1,11 @@
 """The node's folder as a handful of file operations.
 
 `Disk` is what the write-ahead log and the snapshot store know of a file system: flat names in one folder,
-bytes that grow at the end, and two kinds of sync. `FileDisk` is the real one; the simulator has another that
-loses and tears what was not synced. Code that only reads uses a `ReadableDisk`, such as the one in
+bytes that are written at the end or over zeros, and two kinds of sync. `FileDisk` is the real one; the simulator has
+another that loses and tears what was not synced. Code that only reads uses a `ReadableDisk`, such as the one in
 offline/node_folder.py. The contract between them is POSIX's, read strictly:
 
-- bytes that were appended or cut are durable only after `sync` of that file; until then a crash may keep any
+- bytes that were written or cut are durable only after `sync` of that file; until then a crash may keep any
   part of them, in any order, and leave holes of other bytes;
 - a name that was created, renamed or removed is durable only after `sync_directory`; a rename is atomic.
 
@@ -43,6 +43,7 @@ _LOCK_NAME: Final = "lock"
 _RESERVE_NAME: Final = "reserve"
 _BLOCK_BYTES: Final = 512
 """The unit of `st_blocks`, whatever the file system's own blocks are."""
+_PAGE_BYTES: Final = 4096
 
 _FILE_MODE: Final = 0o600
 _FOLDER_MODE: Final = 0o700
@@ -98,6 +99,15 @@ class Disk(ReadableDisk, Protocol):
         that, so part of `data` can be found there then, as of any append that was not synced.
         """
 
+    def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
+        """As `append`, at `offset`: the end of the file, or a place from which on it holds only zeros.
+
+        After a StorageFullError, the file ends at `offset`. Some file systems need room even to replace zeros.
+        """
+
+    def append_zeros(self, name: str, size_bytes: int) -> None:
+        """As `append`, of zeros that small writes will replace. Never uses the reserve."""
+
     def sync(self, name: str) -> None:
         """Returns when the file's bytes and length are durable."""
 
@@ -136,7 +146,7 @@ class FileDisk:
     being killed but not a loss of power. Files are readable by their owner alone (mode 0600).
 
     Not for concurrent use of the same name; different names may be used from different threads. The reserve belongs to
-    one thread: the one that writes with `may_use_reserve`.
+    one thread at a time: the one that writes with `may_use_reserve`.
     """
 
     def __init__(self, folder: Path | str, durability: Durability = "fsync") -> None:
@@ -175,39 +185,59 @@ class FileDisk:
 
     def create(self, name: str, *, may_use_reserve: bool = False) -> None:
         def make() -> None:
-            flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+            flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
             self._descriptors[name] = os.open(self._at(name), flags, _FILE_MODE)
 
         with self._explained("create", name):
             self._make_room_for(make, lambda: 0, may_use_reserve=may_use_reserve)
 
     def append(self, name: str, data: bytes, *, may_use_reserve: bool = False) -> None:
+        self.write(name, self._end_of(name), data, may_use_reserve=may_use_reserve)
+
+    def append_zeros(self, name: str, size_bytes: int) -> None:
+        start = self._end_of(name)
+        try:
+            # Page by page: Linux caches a large write in large pieces, and each later sync would handle a whole piece.
+            offset, end = start, start + size_bytes
+            while offset < end:
+                zeros = bytes(min(end - offset, _PAGE_BYTES - offset % _PAGE_BYTES))
+                self.write(name, offset, zeros)
+                offset += len(zeros)
+        except StorageFullError:
+            self.truncate(name, start)
+            raise
+
+    def _end_of(self, name: str) -> int:
+        with self._explained("write", name):
+            return os.lseek(self._open(name), 0, os.SEEK_END)
+
+    def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
         # Nearly always one write does, and an order waits for it; without the machinery around it takes half as long.
         try:
-            size_bytes = os.write(self._open(name), data)
+            size_bytes = os.pwrite(self._open(name), data, offset)
         except OSError as error:
             if error.errno not in _NO_ROOM:
                 raise refusal("write", self._at(name), error) from error
             size_bytes = 0
         if size_bytes < len(data):
-            self._append_rest(name, data, size_bytes, may_use_reserve=may_use_reserve)
+            self._write_rest(name, offset, data, size_bytes, may_use_reserve=may_use_reserve)
 
-    def _append_rest(self, name: str, data: bytes, written_bytes: int, *, may_use_reserve: bool) -> None:
+    def _write_rest(self, name: str, offset: int, data: bytes, written_bytes: int, *, may_use_reserve: bool) -> None:
         left = memoryview(data)[written_bytes:]
 
         def write() -> None:
             nonlocal left
             # A write may be cut short by a signal or a disk that is nearly full; the next one tells which.
             while left:
-                left = left[os.write(descriptor, left) :]
+                left = left[os.pwrite(descriptor, left, offset + len(data) - len(left)) :]
 
         with self._explained("write", name):
             descriptor = self._open(name)
             try:
                 self._make_room_for(write, lambda: len(left), may_use_reserve=may_use_reserve)
             except OSError as error:
-                if error.errno in _NO_ROOM and len(left) < len(data):
-                    os.ftruncate(descriptor, os.fstat(descriptor).st_size - (len(data) - len(left)))
+                if error.errno in _NO_ROOM and os.fstat(descriptor).st_size > offset:
+                    os.ftruncate(descriptor, offset)
                 raise
 
     def sync(self, name: str) -> None:
@@ -320,7 +350,7 @@ class FileDisk:
 
     def _open(self, name: str) -> int:
         if name not in self._descriptors:
-            self._descriptors[name] = os.open(self._at(name), os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC)
+            self._descriptors[name] = os.open(self._at(name), os.O_WRONLY | os.O_CLOEXEC)
         return self._descriptors[name]
 
     def _forget(self, name: str) -> None:

@@ -25,7 +25,7 @@ from __future__ import annotations
 import struct
 from bisect import bisect_right
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -173,6 +173,9 @@ class LogState:
     # The header of a segment has no room for these two. The `mark` after it repeats them.
     commit_index: int = field(default=0, compare=False)
     binding: bytes = field(default=b"", compare=False)
+
+    def copy(self) -> LogState:
+        return replace(self, term_starts=list(self.term_starts))
 
     @property
     def mark(self) -> Record:

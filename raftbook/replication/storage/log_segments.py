@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -82,6 +81,8 @@ class LogImage:
     """Whether some record says of all before it in the current segment that it was durable, empty MARKs aside."""
     truncated: bool = False
     """Whether some segment may hold entries that were truncated since."""
+    zeros_end: int = 0
+    """Up to here, the current segment has zeros after its records."""
 
     def apply(self, record: Record) -> None:
         self.state.apply(record)
@@ -108,8 +109,8 @@ def is_segment_name(name: str) -> bool:
 
 
 def write_records(disk: Disk, image: LogImage, records: Iterable[Record]) -> None:
-    """Appends records to the current segment, unsynced."""
-    chunks = []
+    """Adds records to the current segment, unsynced."""
+    chunks, offset = [], image.size_bytes
     for record in records:
         objection = image.state.objection(record)
         assert objection is None, objection
@@ -117,7 +118,7 @@ def write_records(disk: Disk, image: LogImage, records: Iterable[Record]) -> Non
         image.size_bytes += len(data)
         image.apply(record)
         chunks.append(data)
-    disk.append(segment_name(image.number), b"".join(chunks), may_use_reserve=True)
+    disk.write(segment_name(image.number), offset, b"".join(chunks), may_use_reserve=True)
 
 
 def rewrite_segment(disk: Disk, image: LogImage) -> None:
@@ -139,16 +140,19 @@ def start_segment(
     number = image.number + 1
     state = image.state
     if starts_anew:
-        state = copy.deepcopy(state)
+        state = state.copy()
         state.last_index, state.term_starts = state.base_index, []
     header = _SegmentHeader(FORMAT_VERSION, *identity, number, starts_anew, state)
     data, image.crc = encode_record(Record(RecordKind.SEGMENT, 0, 0, _encode_header(header)), image.crc, 0, 0)
     chunks, size_bytes = [data], len(data)
-    for record in (*(Record(RecordKind.ENTRY, *entry) for entry in entries), state.mark):
+    records = [Record(RecordKind.ENTRY, *entry) for entry in entries]
+    records.append(state.mark)
+    for record in records:
         data, image.crc = encode_record(record, image.crc, size_bytes, 0)
         size_bytes += len(data)
         chunks.append(data)
     image.number, image.size_bytes, image.synced_bytes = number, size_bytes, size_bytes
+    image.zeros_end = 0
 
     disk.create(TEMPORARY_NAME, may_use_reserve=True)
     disk.append(TEMPORARY_NAME, b"".join(chunks), may_use_reserve=True)
@@ -203,12 +207,16 @@ class Damage(NamedTuple):
 
 
 class SegmentReport(NamedTuple):
-    """A segment as it was read: whole records up to `whole_bytes`, and what a crash tore, or damage, after them."""
+    """A segment as it was read: whole records up to `whole_bytes`, and `unread_bytes` after them.
+
+    Those are damage, or what a crash tore. Zeros at the end of the last segment are free room, and do not count.
+    """
 
     name: str
     size_bytes: int
     whole_bytes: int
     record_count: int
+    unread_bytes: int
 
 
 def inspect(disk: ReadableDisk, identity: Identity | None = None) -> InspectedLog | None:
@@ -281,7 +289,8 @@ class InspectedLog:
             self.damage = found.damage
             return False
         finally:
-            self.segments += (SegmentReport(self._name, len(data), reader.end, reader.count),)
+            unread = data[reader.end :].rstrip(b"\0") if is_last else data[reader.end :]
+            self.segments += (SegmentReport(self._name, len(data), reader.end, reader.count, len(unread)),)
         assert self.image is not None
         assert reader.crc is not None
         self.image.size_bytes, self.image.crc = reader.end, reader.crc

@@ -54,7 +54,7 @@ def keep_reserve(disk: Disk, margin_bytes: int) -> StorageFigures:
 class DiskWatch:
     """When a node measures its disk: when it is asked to, and after a write that may have changed something.
 
-    Belongs to the thread that writes; any other may set `is_due`.
+    Belongs to whoever writes the log at the moment; any thread may set `is_due`.
     """
 
     def __init__(self, disk: Disk, margin_bytes: int) -> None:
@@ -66,20 +66,14 @@ class DiskWatch:
         self._log_bytes = 0
         self._reserve_bytes = 0
 
-    def measure(self) -> StorageFigures:
-        """See `keep_reserve`."""
+    def measure(self, log_bytes: int) -> StorageFigures:
+        """What there is now that the log has `log_bytes`. See `keep_reserve`."""
         self.is_due = False
         figures = keep_reserve(self._disk, self._margin_bytes)
-        self._reserve_bytes = figures.reserve_bytes
+        self._log_bytes, self._reserve_bytes = log_bytes, figures.reserve_bytes
         return figures
 
-    def written(self, log_bytes: int) -> StorageFigures | None:
-        """What there is now that the log has `log_bytes`.
-
-        None as long as it has not grown by a good part of the margin, and the reserve was not needed.
-        """
+    def is_outdated(self, log_bytes: int) -> bool:
+        """After a write: whether the log has grown by a good part of the margin, or the reserve was needed. No I/O."""
         grown_bytes = abs(log_bytes - self._log_bytes)
-        if grown_bytes < self._step_bytes and self._disk.reserve_bytes() == self._reserve_bytes and not self.is_due:
-            return None
-        self._log_bytes = log_bytes
-        return self.measure()
+        return self.is_due or grown_bytes >= self._step_bytes or self._disk.reserve_bytes() != self._reserve_bytes

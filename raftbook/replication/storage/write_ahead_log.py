@@ -6,9 +6,10 @@ The log is a chain of records (log_records.py has their bytes) in segments `log-
 |---|---|
 | SEGMENT: version, cluster, node, number, `starts_anew`, LogState so far | first; synced under another name |
 | ENTRY, TRUNCATE, VOTE, VOTER, RESET | batch after batch, one `fdatasync` each |
-| MARK, empty | after each batch once it is synced; itself synced with the next batch |
+| MARK, empty | after a synced batch, unless the next one follows at once; itself synced with the next batch |
 | MARK with commit index and binding | after SEGMENT, and in a batch if they have changed |
 | COMPACT | before segments that a snapshot covers are removed |
+| zeros | at the end of the last segment, while batches are small; see `write_zeros` |
 
 The header of a segment holds the whole state before it, so the segments before it can go at any time. With
 `starts_anew` it also stands for their entries: they are repeated in it, and what came before is void.
@@ -16,29 +17,28 @@ The header of a segment holds the whole state before it, so the segments before 
 **Recovery** reads the segments in order. The state in each header must be the one that the records before it
 add up to, and the chain of checksums must run through. Then:
 
-- a broken record in the last segment is where a crash tore the tail, and the log is cut there ...
+- a broken record in the last segment is where a crash tore the tail, or zeros begin; the log is cut there ...
 - ... unless a whole record after it says that the place was durable: DamagedLogError;
 - anything broken in an earlier segment, or in a header, is damage, since both were synced before they were relied on;
 - missing segments are no damage if a COMPACT or RESET that follows covers all they held.
 
 Two things look like a torn tail though they are damage, since nothing whole is left that says otherwise: the last
-segment's end is cut off by someone, or the very last batch is damaged and the MARK after it was lost with the power.
+segment's end is cut off by someone, or the very last batch is damaged and no MARK follows it. The MARK can be lost with
+the power, and `write_unmarked` leaves it out until `mark` is called.
 
 **Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `record_commit`, `bind`,
-`reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `compact`) blocks; one call
-at a time, on any thread. They share `durable_index` and `durable_position` alone. A StorageError on the worker side
-ends the process: after a failed sync nothing is known about the file.
+`reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `write_unmarked`, `mark`,
+`write_zeros`, `compact`, `finish`) blocks; one call at a time, on any thread. A StorageError on the worker side ends
+the process: after a failed sync nothing is known about the file.
 """
 
 from __future__ import annotations
 
-import copy
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from raftbook.errors import StorageFullError
 from raftbook.replication.storage.disk import Disk
-from raftbook.replication.storage.log_records import LogState, Record, RecordKind, encode_vote
+from raftbook.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_vote
 from raftbook.replication.storage.log_segments import (
     TEMPORARY_NAME,
     ClosedSegment,
@@ -79,6 +79,7 @@ class Batch(NamedTuple):
 
     records: list[Record]
     position: int
+    size_bytes: int
 
 
 class WriteAheadLog:
@@ -90,11 +91,15 @@ class WriteAheadLog:
         self.durable_index = image.state.last_index
         self.commit_index = image.state.commit_index
         """The owner raises it. It goes to the disk with the next batch, but causes none: see `record_commit`."""
+        self.waiting_bytes = 0
+        """How large the next batch is so far."""
+        self.lacks_mark = False
+        """No record says yet that the last batch is durable. The worker side sets it."""
         self._disk = disk
         self._identity = identity
         self._segment_size_bytes = segment_size_bytes
         # The loop's side: the log as it will be when everything that waits is written.
-        self._state = copy.deepcopy(image.state)
+        self._state = image.state.copy()
         self._waiting: list[Record] = []
         self._under_way: Batch | None = None
         self._under_way_index = 0
@@ -160,7 +165,7 @@ class WriteAheadLog:
 
     @property
     def size_bytes(self) -> int:
-        """Length of all segments; falls with compaction."""
+        """Length of the records of all segments; falls with compaction."""
         return self._image.total_bytes()
 
     def append(self, index: int, term: int, command: bytes) -> None:
@@ -207,19 +212,30 @@ class WriteAheadLog:
         """A batch is under way to the disk."""
         return self._under_way is not None
 
+    @property
+    def next_batch_is_simple(self) -> bool:
+        """One write and one sync will do: it begins no segment and removes none. Ask only while the worker is idle."""
+        return self._image.size_bytes < self._segment_size_bytes and self._reset_position <= self.durable_position
+
+    @property
+    def lacks_zeros(self) -> bool:
+        """The next batch would make the current segment longer. Ask only while the worker is idle."""
+        return self._image.zeros_end <= self._image.size_bytes < self._segment_size_bytes
+
     def take_batch(self) -> Batch | None:
         """All that waits, or None. The batch before must have been marked durable."""
         assert self._under_way is None, "a batch is under way already"
         if not self._waiting:
             return None
         self.record_commit()
-        self._under_way = Batch(self._waiting, self.position)
+        self._under_way = Batch(self._waiting, self.position, self.waiting_bytes)
         self._under_way_index = self._state.last_index
         self._waiting = []
+        self.waiting_bytes = 0
         return self._under_way
 
     def mark_durable(self, batch: Batch) -> None:
-        """`write_batch` has called `on_durable`, or has returned."""
+        """`write_batch` or `write_unmarked` has returned."""
         assert batch is self._under_way, "this batch is not under way"
         self._under_way = None
         self.durable_position = batch.position
@@ -231,26 +247,66 @@ class WriteAheadLog:
         assert objection is None, objection
         self._state.apply(record)
         self._waiting.append(record)
+        self.waiting_bytes += HEADER_BYTES + len(record.body)
         self.position += 1
 
     # The worker's side.
 
-    def write_batch(self, batch: Batch, on_durable: Callable[[], None] = lambda: None) -> None:
-        """Writes the batch and syncs once; starts a new segment first where the current one is full.
-
-        `on_durable` is called as soon as the batch is on disk, before the MARK that says so: somebody waits for it.
+    def write_batch(self, batch: Batch) -> None:
+        """Writes the batch, syncs once, and adds a MARK. Starts a new segment first where the current one is full.
 
         StorageError ends the process. O(bytes), and now and then a rewrite of the log (see `_roll`).
         """
+        self.write_unmarked(batch)
+        self.mark()
+
+    def write_unmarked(self, batch: Batch) -> None:
+        """As `write_batch`, without the MARK. The next batch says the same. If none comes soon, call `mark`."""
         self._begin_work()
         image = self._image
         if image.size_bytes >= self._segment_size_bytes:
             self._roll()
         write_records(self._disk, image, batch.records)
-        self._sync(on_durable)
+        self._sync()
         if any(record.kind is RecordKind.RESET for record in batch.records):
             self._remove_covered()
         self._working = False
+
+    def mark(self) -> None:
+        """Writes down that the last batch is durable, unless a record says so already. Does not sync."""
+        if self.lacks_mark:
+            self._begin_work()
+            self._write_mark()
+            self._working = False
+
+    def write_zeros(self, size_bytes: int) -> None:
+        """Puts durable zeros after the records, unless some are left or the disk has no room for them.
+
+        A sync of records that replace zeros is faster, since the file's length and blocks stay the same. The zeros
+        never reach beyond the size at which the next segment begins. So no segment but the last has any.
+        """
+        if not self.lacks_zeros:
+            return
+        self._begin_work()
+        image = self._image
+        end = min(image.size_bytes + size_bytes, self._segment_size_bytes)
+        try:
+            self._disk.append_zeros(segment_name(image.number), end - image.size_bytes)
+        except StorageFullError:
+            self._working = False
+            return
+        image.zeros_end = end
+        self._sync()
+        self._write_mark()
+        self._working = False
+
+    def finish(self) -> None:
+        """Before the process ends: writes the MARK, and gives the room of the zeros back."""
+        self.mark()
+        image = self._image
+        if image.zeros_end > image.size_bytes:
+            self._disk.truncate(segment_name(image.number), image.size_bytes)
+            image.zeros_end = 0
 
     def compact(self, index: int) -> None:
         """Forgets the entries up to `index`, or up to `durable_index` if that is less.
@@ -268,6 +324,7 @@ class WriteAheadLog:
         self._disk.sync_directory()
         write_records(self._disk, self._image, [Record(RecordKind.COMPACT, index, state.term_at(index))])
         self._sync()
+        self._write_mark()
         self._remove_covered()
         self._working = False
 
@@ -275,12 +332,15 @@ class WriteAheadLog:
         assert not self._working, "the log is being written already, or writing it has failed"
         self._working = True
 
-    def _sync(self, on_durable: Callable[[], None] = lambda: None) -> None:
+    def _sync(self) -> None:
         image = self._image
         self._disk.sync(segment_name(image.number))
-        on_durable()
         image.synced_bytes = image.size_bytes
-        write_records(self._disk, image, [Record(RecordKind.MARK)])
+        self.lacks_mark = True
+
+    def _write_mark(self) -> None:
+        write_records(self._disk, self._image, [Record(RecordKind.MARK)])
+        self.lacks_mark = False
 
     def _roll(self) -> None:
         """Starts the next segment.

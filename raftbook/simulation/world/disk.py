@@ -28,7 +28,7 @@ from typing import Final, Literal
 from raftbook.errors import StorageError
 from raftbook.replication.storage.disk import RESERVE_STEP_BYTES, refusal
 
-Operation = Literal["create", "append", "sync", "truncate", "rename", "remove", "sync_directory"]
+Operation = Literal["create", "append", "overwrite", "sync", "truncate", "rename", "remove", "sync_directory"]
 
 _BOUNDLESS_BYTES: Final = 1 << 40
 
@@ -53,9 +53,9 @@ class _File:
     current: bytearray = field(default_factory=bytearray)
     unsynced: list[_Write] = field(default_factory=list)
 
-    def append(self, data: bytes) -> None:
-        self.unsynced.append((len(self.current), data))
-        self.current += data
+    def write(self, offset: int, data: bytes) -> None:
+        self.unsynced.append((offset, data))
+        self.current[offset : offset + len(data)] = data
 
     def cut(self, size_bytes: int) -> None:
         self.unsynced.append((size_bytes, None))
@@ -128,6 +128,8 @@ class SimulatedDisk:
         self.operation_counts: Counter[str] = Counter()
         """How many operations were begun, the failed ones among them."""
         self.sync_count = 0
+        self.is_damaged = False
+        """Whether `rot`, `put` or `vanish` has ever changed a file."""
 
     # What goes wrong.
 
@@ -162,6 +164,7 @@ class SimulatedDisk:
         name = random.choice(candidates)
         position, bit = random.randrange(sizes[name]), random.randrange(8)
         file = self._files[name]
+        self.is_damaged = True
         file.durable[position] ^= 1 << bit
         if position < len(file.current):
             file.current[position] ^= 1 << bit
@@ -169,10 +172,12 @@ class SimulatedDisk:
 
     def put(self, name: str, data: bytes) -> None:
         """Replaces a file behind everyone's back: damage."""
+        self.is_damaged = True
         self._files[name] = self._durable_files[name] = _File(bytearray(data), bytearray(data))
 
     def vanish(self, name: str) -> None:
         """Takes a file away behind everyone's back."""
+        self.is_damaged = True
         del self._files[name]
         self._durable_files.pop(name, None)
 
@@ -218,12 +223,21 @@ class SimulatedDisk:
         self._change_name(name, name, self._files[name])
 
     def append(self, name: str, data: bytes, *, may_use_reserve: bool = False) -> None:
+        self.write(name, self.size(name), data, may_use_reserve=may_use_reserve)
+
+    def append_zeros(self, name: str, size_bytes: int) -> None:
+        self.append(name, bytes(size_bytes))
+
+    def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
         file = self._files[name]
-        self._begin("append", name, "write", lambda: file.append(data[: len(data) // 2]))
-        room_bytes, size_bytes = self._room_for(len(data), may_use_reserve=may_use_reserve), len(file.current)
-        file.append(data[:room_bytes])
+        zero_bytes = len(file.current) - offset
+        assert file.current.count(0, offset) == zero_bytes, f"{name} does not have only zeros from byte {offset} on"
+        operation: Operation = "overwrite" if zero_bytes else "append"
+        self._begin(operation, name, "write", lambda: file.write(offset, data[: len(data) // 2]))
+        room_bytes = zero_bytes + self._room_for(max(0, len(data) - zero_bytes), may_use_reserve=may_use_reserve)
+        file.write(offset, data[:room_bytes])
         if room_bytes < len(data):
-            file.cut(size_bytes)
+            file.cut(offset)
         self._spend()
         if room_bytes < len(data):
             raise self._refusal("write", name, errno.ENOSPC)

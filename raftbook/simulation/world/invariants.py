@@ -4,6 +4,7 @@ An order that is reported as accepted is final, wherever and how often it is ent
 
 - **Durability**: when a leader says for the first time that an entry is committed, or applies it, the entry is on the
   disks of a majority of its voters. What a process knew to be on its disk, entries, term and vote, the next one finds.
+  No crash and no failed write leaves a log that counts as damaged.
 - **One log**: an index is applied with one entry, by whichever nodes and processes, and in order.
 - **Exactly once**: a submission is executed at one index, with the bytes that a node took.
 - **Real time**: no submission is in the log before a node took it. So what is sent after an answer has a higher index.
@@ -31,7 +32,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from raftbook.engine.invariants import check_money
-from raftbook.errors import LogConflictError, RaftbookError
+from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
 from raftbook.member.member import CONFIGURATION_ORIGIN
 from raftbook.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.replication.membership import decode_voters, is_majority
@@ -118,6 +119,8 @@ class Invariants:
         self.halts[error.code] += 1
         is_wrong = isinstance(error, LogConflictError) and self.needs_durability and not self.tainted
         require(not is_wrong, f"{node.node_id} halts, though nobody has made a mistake: {error}")
+        is_false_alarm = isinstance(error, DamagedLogError) and not node.disk.is_damaged
+        require(not is_false_alarm, f"{node.node_id} finds its log damaged, though no bit has flipped: {error}")
 
     def disk_replaced(self, node: Machine) -> None:
         self.pasts.wiped(node.node_id)

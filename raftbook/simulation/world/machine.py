@@ -67,6 +67,8 @@ class Machine(ABC):
     def _forget_process(self) -> None:
         """Resets everything that belongs to one process."""
         self.is_paused = False
+        self.is_blocked = False
+        """Its loop writes a batch, and does nothing else until that is on the disk."""
         self.applied: list[tuple[int, bytes]] = []
         """Entries that the current process applied itself. Earlier ones came with its files or a snapshot."""
         self.restored_at: list[int] = []
@@ -99,6 +101,11 @@ class Machine(ABC):
     def state(self) -> StateMachine:
         """It outlives its process here."""
         return self.member.state if hasattr(self, "member") else StateMachine()
+
+    @property
+    def is_silent(self) -> bool:
+        """Its process is stopped, or its loop waits for a disk that hangs."""
+        return self.is_paused or (self.is_blocked and self.is_disk_stalled)
 
     @property
     def leads(self) -> bool:
@@ -148,7 +155,7 @@ class Machine(ABC):
         """Something happens to the process, now or when it is resumed."""
         if not self.is_running:
             return
-        if self.is_paused:
+        if self.is_paused or self.is_blocked:
             self._backlog.append(action)
         else:
             self._guard(action)
@@ -171,6 +178,9 @@ class Machine(ABC):
     def replica_apply(self, replica: StateReplica, index: int, entry: bytes) -> None:
         """Tests replace this to make applying fail, or slow."""
         replica.apply(index, entry)
+
+    @abstractmethod
+    def block(self, duration_s: float, then: Callable[[], None]) -> None: ...
 
     @abstractmethod
     def on_connected(self, peer: str, hello: Hello) -> None: ...

@@ -102,7 +102,7 @@ class SimulatedNetwork:
 
     def may_hear(self, one: str, other: str) -> bool:
         """Both processes run, and no direction between them is cut."""
-        are_awake = all(self._nodes[end].is_running and not self._nodes[end].is_paused for end in (one, other))
+        are_awake = all(self._nodes[end].is_running and not self._nodes[end].is_silent for end in (one, other))
         return are_awake and (one, other) not in self._cut and (other, one) not in self._cut
 
     # What a test does.

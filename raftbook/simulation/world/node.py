@@ -39,6 +39,8 @@ class SimulatedNode(Machine):
         super().__init__(machine, cluster.seed, cluster.settings, cluster.scheduler)
         self.checks = checks
         self._cluster = cluster
+        self._hangs = False
+        """It is blocked until `resume_disk`."""
 
     # Its process.
 
@@ -126,10 +128,13 @@ class SimulatedNode(Machine):
     def pause(self) -> None:
         """SIGSTOP."""
         self.is_paused = True
+        self._fall_silent()
+
+    def _fall_silent(self) -> None:
         life = self.life
 
         def give_up() -> None:
-            if self.is_paused and self.life == life:
+            if self.is_silent and self.life == life:
                 self._cluster.network.silence(self.machine)
 
         self._cluster.scheduler.after(SILENT_FOR_S, give_up)
@@ -140,7 +145,32 @@ class SimulatedNode(Machine):
             return
         self.is_paused = False
         self.checks.node_resumed(self)
-        while self._backlog and not self.is_paused:
+        self._work_off_backlog()
+
+    def block(self, duration_s: float, then: Callable[[], None]) -> None:
+        """The loop waits so long for the disk, or until `resume_disk`. Then it calls `then` before anything else."""
+        self.is_blocked = True
+        self._backlog.appendleft(then)
+        life = self.life
+
+        def end() -> None:
+            if self.life != life or not self.is_blocked:
+                return
+            if self.is_disk_stalled:
+                self.note("hangs in a write of its loop")
+                self._hangs = True
+                self._fall_silent()
+            else:
+                self._unblock()
+
+        self._cluster.scheduler.after(duration_s, end)
+
+    def _unblock(self) -> None:
+        self.is_blocked = self._hangs = False
+        self._work_off_backlog()
+
+    def _work_off_backlog(self) -> None:
+        while self._backlog and not (self.is_paused or self.is_blocked):
             self._guard(self._backlog.popleft())
 
     def _guard(self, action: Callable[[], object]) -> None:
@@ -175,7 +205,10 @@ class SimulatedNode(Machine):
 
     def resume_disk(self) -> None:
         self.is_disk_stalled = False
-        if self.is_running:
+        if self._hangs:
+            self.checks.node_resumed(self)
+            self._unblock()
+        elif self.is_running and not self.is_blocked:
             self.later(0.0, self._writers.finish)
 
     # What a client, a test or the network does to it.
@@ -245,10 +278,15 @@ class SimulatedNode(Machine):
 
     def _step(self) -> None:
         self._step_scheduled = False
+        if self.raft.leads or not self._writers.write_on_loop(then=self._step_member):
+            self._step_member()
+
+    def _step_member(self) -> None:
         is_more_to_do = self.member.step()
         self.checks.node_moved(self)
         self.checks.node_ticked(self)
-        self._writers.kick()
+        if not (self.raft.leads and self._writers.write_on_loop(then=self._step_if_awaited)):
+            self._writers.kick()
         if is_more_to_do:
             self.schedule_step()
         due_at = self.member.due_at
@@ -256,6 +294,10 @@ class SimulatedNode(Machine):
             self._wakes_at = due_at
             late_s = self._random.uniform(0.0, self._cluster.settings.timers_late_s)
             self.later(max(0.0, due_at - self.clock()) / self.clock_rate + late_s, lambda: self._wake(due_at))
+
+    def _step_if_awaited(self) -> None:
+        if self.raft.awaits_tick:
+            self.schedule_step()
 
     def _wake(self, due_at: float) -> None:
         # Otherwise an earlier timer has replaced this one.
@@ -291,7 +333,7 @@ class SimulatedNode(Machine):
             wal = self._folder.wal
             self._all_was_durable = wal.durable_position >= wal.position
         self.is_running = False
-        self.is_paused = False
+        self.is_paused = self.is_blocked = self._hangs = False
         self.is_disk_stalled = False
         self.crash_in = None
         self._backlog.clear()

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
-from typing import Self
+from typing import Final, Self
 
 from raftbook.errors import LevelUnknownError, SnapshotError, StorageError, StorageFullError
 from raftbook.member.member import Member
@@ -28,6 +30,9 @@ from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NEWEST_LEVEL
+
+BEAT_S: Final = 0.01
+"""As the pulse of a node."""
 
 
 class ProcessKilledError(Exception):
@@ -150,7 +155,10 @@ class SimulatedWriters:
     _random: Random
     _batch: Batch | None = None
     _is_writing: bool = False
+    _began_at: float = 0.0
     _compact_to: int | None = None
+    _calls: deque[Callable[[], None]] = field(default_factory=deque)
+    _is_beating: bool = False
     _snapshot_under_way: tuple[int, int] | None = None
     _snapshot_is_written: bool = False
     _installing: Installation | None = None
@@ -161,9 +169,10 @@ class SimulatedWriters:
         """Begin to write what waits, if nothing else is being written."""
         if self._is_writing:
             return
-        self._batch = self._folder.wal.take_batch()
-        if self._batch is not None or self._compact_to is not None:
+        self._batch = None if self._calls else self._folder.wal.take_batch()
+        if self._batch is not None or self._compact_to is not None or self._calls:
             self._is_writing = True
+            self._began_at = self._node.clock()
             self._node.later(self._random.uniform(*self._node.sync_s), self.finish)
 
     def finish(self) -> None:
@@ -176,13 +185,54 @@ class SimulatedWriters:
             self._folder.wal.write_batch(batch)
             self._folder.wal.mark_durable(batch)
             self.measure()
+            self._member.lone_writes.note_sync(batch.size_bytes, self._node.clock() - self._began_at)
+            self._mind_zeros()
             self._member.raft.synced()
             self._checks.node_moved(self._node)
         elif self._compact_to is not None:
             index, self._compact_to = self._compact_to, None
             self._folder.wal.compact(index)
+        else:
+            self._calls.popleft()()
         self.kick()
         self._node.schedule_step()
+
+    def write_on_loop(self, then: Callable[[], None]) -> bool:
+        """Whether the loop writes what waits. If so, it calls `then` afterwards, and does nothing before."""
+        batch = None if self._is_writing else self._member.lone_writes.take_batch()
+        if batch is None:
+            return False
+        self._batch, self._began_at = batch, self._node.clock()
+        self._node.block(self._random.uniform(*self._node.sync_s), partial(self._finish_on_loop, batch, then))
+        return True
+
+    def _finish_on_loop(self, batch: Batch, then: Callable[[], None]) -> None:
+        self._batch = None
+        self._folder.wal.write_unmarked(batch)
+        self.measure()
+        self._member.lone_writes.written_by_loop(batch, self._node.clock() - self._began_at)
+        self._checks.node_moved(self._node)
+        self._mind_zeros()
+        if not self._is_beating:
+            self._is_beating = True
+            self._node.later(BEAT_S, self._beat)
+        then()
+
+    def _mind_zeros(self) -> None:
+        if self._member.lone_writes.needs_zeros():
+            self._call(partial(self._folder.wal.write_zeros, self._member.lone_writes.zeros_bytes))
+
+    def _beat(self) -> None:
+        self._is_beating = False
+        if self._member.lone_writes.needs_mark():
+            self._call(self._folder.wal.mark)
+        elif self._folder.wal.lacks_mark:
+            self._is_beating = True
+            self._node.later(BEAT_S, self._beat)
+
+    def _call(self, work: Callable[[], None]) -> None:
+        self._calls.append(work)
+        self.kick()
 
     def compact(self, index: int) -> None:
         self._compact_to = index
@@ -197,7 +247,7 @@ class SimulatedWriters:
     def break_off(self) -> None:
         """The process dies: often in the middle of a batch, which is then written in part."""
         disk = self._node.disk
-        if self._is_writing and self._batch is not None and self._random.random() < 0.7:
+        if self._batch is not None and self._random.random() < 0.7:
             disk.fail_after = self._random.randrange(4)
             with contextlib.suppress(PowerLossError, StorageError):
                 self._folder.wal.write_batch(self._batch)

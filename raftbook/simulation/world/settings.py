@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.intake import IntakeLimits
 from raftbook.replication.network.messages import Release
@@ -10,6 +10,9 @@ from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES
 from raftbook.vocabulary.types import NEWEST_LEVEL
+
+FAST_SYNCS_S: Final = (0.0001, 0.001)
+"""A `sync_s` with which a node's loop writes small batches itself. With the default, it never does."""
 
 
 class ClusterSettings(NamedTuple):
@@ -35,6 +38,7 @@ class ClusterSettings(NamedTuple):
     storage_margin_bytes: int = 4_000
     release: Release = Release("simulated", NEWEST_LEVEL)
     cluster_id: str | None = None
+    zeros_bytes: int = 0
     earlier_releases: int = 0
     """So many nodes begin with a release that does not know the newest feature level."""
     earlier_level: int = 1

@@ -189,6 +189,22 @@ def test_an_append_that_finds_no_room_leaves_the_file_as_it_was(small_disk):
 
 
 @pytest.mark.system
+def test_zeros_that_find_no_room_are_given_back_and_those_that_are_there_take_a_write_on_a_full_disk(small_disk):
+    small_disk.reserve(MIB)
+    small_disk.create("log")
+    small_disk.append("log", b"before")
+    fill(small_disk, spare_bytes=8192)
+    with pytest.raises(StorageFullError):
+        small_disk.append_zeros("log", 100_000)
+    assert (small_disk.read("log"), small_disk.free_bytes()) == (b"before", 8192)
+    small_disk.append_zeros("log", 12_000)
+    small_disk.write("log", 6, b"x" * 11_000)
+    assert (small_disk.read("log"), small_disk.reserve_bytes()) == (b"before" + b"x" * 11_000 + bytes(1000), MIB)
+    small_disk.write("log", 11_006, b"y" * 9000, may_use_reserve=True)
+    assert small_disk.read("log") == b"before" + b"x" * 11_000 + b"y" * 9000
+
+
+@pytest.mark.system
 def test_on_a_full_disk_the_reserve_gives_up_what_an_append_needs(small_disk):
     small_disk.reserve(3 * MIB)
     assert small_disk.reserve_bytes() == 3 * MIB

@@ -296,6 +296,50 @@ def test_every_single_flipped_bit_is_found_or_touches_only_the_last_mark():
         disk.put(name, data)
 
 
+def flush_unmarked(log: WriteAheadLog) -> None:
+    batch = log.take_batch()
+    log.write_unmarked(batch)
+    log.mark_durable(batch)
+
+
+def damaged_bytes(disk: SimulatedDisk, up_to: int) -> list[int]:
+    """Those in the only segment in which a flipped bit is found to be damage."""
+    (name,) = log_names(disk)
+    data, found = disk.contents()[name], []
+    for at in range(up_to):
+        twin = SimulatedDisk()
+        twin.put(name, data[:at] + bytes([data[at] ^ 4]) + data[at + 1 :])
+        if inspect(twin).damage is not None:
+            found.append(at)
+    return found
+
+
+def test_without_its_mark_a_batch_is_vouched_for_by_the_next_one():
+    disk = SimulatedDisk()
+    log, _ = WriteAheadLog.open(disk, N1)
+    ends = []
+    for index in (1, 2):
+        append(log, index)
+        flush_unmarked(log)
+        ends.append(log.size_bytes)
+    assert damaged_bytes(disk, ends[1]) == list(range(ends[0]))
+    for _ in range(2):
+        log.mark()
+        assert log.size_bytes == ends[1] + HEADER_BYTES
+    assert damaged_bytes(disk, ends[1]) == list(range(ends[1]))
+
+
+def test_a_batch_that_begins_or_removes_a_segment_is_not_simple():
+    log, _ = WriteAheadLog.open(SimulatedDisk(), N1, segment_size_bytes=1000)
+    log.reset(5, 1)
+    assert not log.next_batch_is_simple
+    flush(log)
+    append(log, 6, command=bytes(1000))
+    assert (log.next_batch_is_simple, log.waiting_bytes) == (True, HEADER_BYTES + 1000)
+    flush(log)
+    assert (log.next_batch_is_simple, log.waiting_bytes) == (False, 0)
+
+
 def test_a_damaged_log_says_where_and_what_to_do():
     disk, _ = small_log()
     name = log_names(disk)[0]
@@ -617,3 +661,80 @@ def test_what_must_be_written_on_a_full_disk_takes_its_room_from_the_reserve():
     assert len(disk.names()) > 2, "segments were begun"
     assert disk.reserve_bytes() == 0
     assert len(reopen(disk).entries) == 19
+
+
+# Zeros ahead of the records.
+
+
+def log_over_zeros(disk, count: int = 3, **options) -> WriteAheadLog:
+    log, _ = WriteAheadLog.open(disk, N1, **options)
+    for index in range(1, count + 1):
+        log.write_zeros(5000)
+        append(log, index)
+        flush(log)
+    return log
+
+
+@pytest.mark.parametrize("disk", [SimulatedDisk, FileDisk])
+def test_records_replace_zeros_and_the_file_keeps_its_length_until_they_are_used_up(disk, tmp_path):
+    disk = disk(tmp_path) if disk is FileDisk else disk()
+    log = log_over_zeros(disk, 1)
+    (name,) = log_names(disk)
+    size_bytes = disk.size(name)
+    append(log, 2)
+    flush(log)
+    assert (disk.size(name), log.lacks_zeros) == (size_bytes, False)
+    assert [segment.unread_bytes for segment in inspect(disk).segments] == [0]
+    append(log, 3, command=b"x" * 5000)
+    flush(log)
+    assert (disk.size(name), log.lacks_zeros) == (log.size_bytes, True)
+    log.write_zeros(5000)
+    assert reopen(disk).entries == [*entries(1, 2), (3, 1, b"x" * 5000)]
+
+
+def test_zeros_change_no_record_and_a_log_that_is_finished_or_opened_has_none():
+    """So earlier releases read it. Where a process was killed, they take the zeros for a torn tail."""
+    disk = SimulatedDisk()
+    log = log_over_zeros(disk)
+    (name,) = log_names(disk)
+    records, killed = disk.read(name, 0, log.size_bytes), disk.clone()
+    log.finish()
+    assert disk.read(name) == records
+    WriteAheadLog.open(killed, N1)
+    assert killed.read(name) == records
+
+
+def test_only_the_last_segment_has_zeros():
+    disk = SimulatedDisk()
+    log = log_over_zeros(disk, 30, segment_size_bytes=700)
+    *closed, _ = inspect(disk).segments
+    assert len(closed) > 3
+    assert all(segment.whole_bytes == segment.size_bytes for segment in closed)
+    assert reopen(disk).entries == entries(*range(1, log.last_index + 1))
+    disk.put(closed[-1].name, disk.read(closed[-1].name) + bytes(100))
+    assert "later segments follow" in inspect(disk).damage.message
+
+
+def test_damage_before_zeros_is_found_also_if_it_consists_of_zeros():
+    disk = SimulatedDisk()
+    vouched_bytes = log_over_zeros(disk).size_bytes - HEADER_BYTES
+    assert damaged_bytes(disk, vouched_bytes + 2 * HEADER_BYTES) == list(range(vouched_bytes))
+    (name,) = log_names(disk)
+    data = disk.read(name)
+    for start in range(0, vouched_bytes - HEADER_BYTES, 20):
+        disk.put(name, data[:start] + bytes(vouched_bytes - start) + data[vouched_bytes:])
+        assert inspect(disk).damage is not None
+
+
+def test_zeros_never_use_the_reserve_and_the_log_goes_on_without_them():
+    disk = SimulatedDisk()
+    log, _ = WriteAheadLog.open(disk, N1)
+    disk.reserve(8000)
+    disk.capacity_bytes = disk.used_bytes() + 1000
+    log.write_zeros(5000)
+    assert (disk.reserve_bytes(), disk.free_bytes(), log.lacks_zeros) == (8000, 1000, True)
+    log.write_zeros(1000)
+    append(log, 1, command=bytes(3000))
+    flush(log)
+    assert disk.reserve_bytes() == 0
+    assert reopen(disk).entries == [(1, 1, bytes(3000))]

@@ -118,13 +118,20 @@ class LogMachine(RuleBasedStateMachine):
     # The worker's side.
 
     @precondition(lambda self: self.batch is not None)
-    @rule()
-    def write_and_mark(self):
-        batch = self.batch
-        self.attempt(lambda: self.log.write_batch(batch, self.is_durable))
+    @rule(write=st.sampled_from(["write_batch", "write_unmarked"]))
+    def write(self, write):
+        if self.attempt(lambda: getattr(self.log, write)(self.batch)):
+            self.is_durable()
+
+    @rule(work=st.sampled_from(["mark", "finish"]))
+    def mark_or_finish(self, work):
+        self.attempt(getattr(self.log, work))
+
+    @rule(size=st.sampled_from([10, 150, 5000]))
+    def write_zeros(self, size):
+        self.attempt(lambda: self.log.write_zeros(size))
 
     def is_durable(self):
-        """From here on it is there, also where the power fails before the log has noted that it is."""
         self.log.mark_durable(self.batch)
         state = self.states[self.batch.position]
         self.durable_commands |= {entry[2] for entry in state.entries}
@@ -142,7 +149,7 @@ class LogMachine(RuleBasedStateMachine):
     def power_will_fail(self, operations):
         self.disk.fail_after = operations
 
-    @rule(operation=st.sampled_from(["sync", "append", "sync_directory"]), successes=st.integers(0, 4))
+    @rule(operation=st.sampled_from(["sync", "append", "overwrite", "sync_directory"]), successes=st.integers(0, 4))
     def disk_will_fail(self, operation, successes):
         """Once; the process ends, and the next one reads what the system remembers, whether it is on disk or not."""
         self.disk.error_after = {operation: successes}
@@ -209,7 +216,7 @@ test_log_against_the_list_of_its_states = LogMachine.TestCase
 
 
 def test_power_fails_after_every_single_operation():  # noqa: PLR0915 - one story, told in one place.
-    """A fixed story with batches, rolls, compaction, reset and rewrite; exhaustive in the place, many seeds each."""
+    """A fixed story with batches, zeros, rolls, compaction, reset and rewrite; every place, many seeds each."""
 
     def story(disk: SimulatedDisk, durable: list[RecoveredLog], handed: list[RecoveredLog]) -> None:
         log, recovered = WriteAheadLog.open(disk, N1, segment_size_bytes=400)
@@ -220,12 +227,13 @@ def test_power_fails_after_every_single_operation():  # noqa: PLR0915 - one stor
         def flush(then: Model) -> None:
             handed[:] = [model.compacted(base), then.compacted(base)]
             batch = log.take_batch()
-
-            def is_durable() -> None:
-                log.mark_durable(batch)
-                durable[:] = handed[:] = [then.compacted(base)]
-
-            log.write_batch(batch, is_durable)
+            log.write_unmarked(batch)
+            log.mark_durable(batch)
+            durable[:] = handed[:] = [then.compacted(base)]
+            if batch.position % 3:
+                log.mark()
+            if batch.position % 2 == 0:
+                log.write_zeros(250)
 
         for term in range(1, 7):
             log.record_vote(term, "n2")
@@ -271,6 +279,7 @@ def test_power_fails_after_every_single_operation():  # noqa: PLR0915 - one stor
             assert recovered in (handed or [RecoveredLog(0, None, False, 0, 0, [])]), (operations, seed)
         operations += 1
     assert operations > 100
+    assert disk.operation_counts["overwrite"] > 3
 
 
 def test_what_a_failed_sync_left_readable_is_on_disk_before_the_next_process_relies_on_it():
@@ -289,6 +298,8 @@ def test_what_a_failed_sync_left_readable_is_on_disk_before_the_next_process_rel
                     log.write_batch(batch)
                     log.mark_durable(batch)
                     durable_index = log.durable_index
+                    if seed % 4 > 1:
+                        log.write_zeros(200)
             except StorageError:
                 pass
             log, recovered = WriteAheadLog.open(disk, N1, segment_size_bytes=400)

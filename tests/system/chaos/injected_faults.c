@@ -25,6 +25,8 @@ struct control {
     volatile int64_t write_error;     /* errno of each write, 0 for none; the first one writes half of its bytes */
     volatile int64_t is_torn;         /* ours: that first write has been */
     volatile int64_t is_lying;        /* writes report success and write nothing */
+    volatile int64_t hanging_thread;  /* syncs of the thread with this id do not return until it is 0 again */
+    volatile int64_t is_hanging;      /* ours: one of them has begun */
 };
 
 static struct control none;
@@ -49,35 +51,53 @@ __attribute__((constructor)) static void begin(void) {
     control = shared;
 }
 
-static int is_ours(int descriptor) {
-    char link[64], path[sizeof folder];
+/* If it is, `path` has its path, and a slash after it. */
+static int is_ours(int descriptor, char *path) {
+    char link[64];
     struct stat about;
     if (fstat(descriptor, &about) != 0 || !(S_ISREG(about.st_mode) || S_ISDIR(about.st_mode))) return 0;
     snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
-    ssize_t length = readlink(link, path, sizeof path - 2);
+    ssize_t length = readlink(link, path, sizeof folder - 2);
     if (length <= 0) return 0;
     path[length] = '/'; /* So that the folder itself, which is synced too, lies within the folder. */
     path[length + 1] = '\0';
     return strncmp(path, folder, strlen(folder)) == 0;
 }
 
-ssize_t write(int descriptor, const void *data, size_t size) {
-    REAL(write);
-    if ((control->write_error == 0 && !control->is_lying) || size == 0 || !is_ours(descriptor)) {
-        return real(descriptor, data, size);
-    }
-    if (control->is_lying) return (ssize_t)size;
+/* The node writes its log and its snapshots with pwrite. Its lock and the history's database are left alone. */
+static int is_log_or_snapshot(const char *name) { return strcmp(name, "lock/") != 0 && strchr(name, '/')[1] == '\0'; }
+
+/* How many bytes of a write really go to the file; -1 if it fails, and 0 if it only seems to succeed. */
+static ssize_t let_through(size_t size) {
+    if (control->is_lying) return 0;
     if (!control->is_torn && size > 1) {
         control->is_torn = 1;
-        return real(descriptor, data, size / 2);
+        return (ssize_t)(size / 2);
     }
     errno = (int)control->write_error;
     return -1;
 }
 
+ssize_t pwrite64(int descriptor, const void *data, size_t size, off64_t offset) {
+    REAL(pwrite64);
+    char path[sizeof folder];
+    int is_faulty = (control->write_error != 0 || control->is_lying) && size != 0;
+    if (!is_faulty || !is_ours(descriptor, path) || !is_log_or_snapshot(path + strlen(folder))) {
+        return real(descriptor, data, size, offset);
+    }
+    ssize_t part = let_through(size);
+    return part > 0 ? real(descriptor, data, (size_t)part, offset) : part == 0 ? (ssize_t)size : -1;
+}
+
 /* What the sync must do after its delay: fail, or go on. */
 static int fails(int descriptor) {
-    if ((control->sync_delay_ns == 0 && control->sync_error == 0) || !is_ours(descriptor)) return 0;
+    char path[sizeof folder];
+    int may_hang = control->hanging_thread != 0 && control->hanging_thread == gettid();
+    if ((control->sync_delay_ns == 0 && control->sync_error == 0 && !may_hang) || !is_ours(descriptor, path)) return 0;
+    while (may_hang && control->hanging_thread != 0) {
+        control->is_hanging = 1;
+        usleep(10000);
+    }
     int64_t delay_ns = control->sync_delay_ns;
     struct timespec delay = {delay_ns / 1000000000, delay_ns % 1000000000};
     nanosleep(&delay, NULL);

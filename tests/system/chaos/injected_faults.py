@@ -17,7 +17,16 @@ from typing import Final
 
 SOURCE: Final = Path(__file__).with_suffix(".c")
 COMPILERS: Final = ("cc", "gcc", "clang")
-FIELDS: Final = ("clock_offset_ns", "sync_delay_ns", "sync_error", "write_error", "is_torn", "is_lying")
+FIELDS: Final = (
+    "clock_offset_ns",
+    "sync_delay_ns",
+    "sync_error",
+    "write_error",
+    "is_torn",
+    "is_lying",
+    "hanging_thread",
+    "is_hanging",
+)
 """Of `struct control`, each 8 bytes."""
 _FIELD_BYTES: Final = 8
 _NS: Final = 1_000_000_000
@@ -64,6 +73,17 @@ class InjectedFaults:
         """Each sync takes that much longer; 0 ends it."""
         self._set("sync_delay_ns", round(delay_s * _NS))
 
+    def hang_syncs_of(self, thread_id: int) -> None:
+        """Syncs of that thread hang until `heal_disk`. The main thread has the id of its process."""
+        self._set("is_hanging", 0)
+        self._set("hanging_thread", thread_id)
+
+    @property
+    def is_hanging(self) -> bool:
+        """A sync has begun to hang since `hang_syncs_of`."""
+        offset = FIELDS.index("is_hanging") * _FIELD_BYTES
+        return any(self._control[offset : offset + _FIELD_BYTES])
+
     def fail_syncs(self) -> None:
         """Each sync fails with EIO."""
         self._set("sync_error", errno.EIO)
@@ -78,6 +98,6 @@ class InjectedFaults:
         self._set("is_lying", 1)
 
     def heal_disk(self) -> None:
-        """Nothing fails any more, and nothing is a lie."""
-        for field in ("sync_error", "write_error", "is_lying"):
+        """Nothing fails or hangs any more, and nothing is a lie."""
+        for field in ("sync_error", "write_error", "is_lying", "hanging_thread"):
             self._set(field, 0)

@@ -67,7 +67,7 @@ def running(faults, tmp_path):
 
 
 def test_without_a_fault_all_is_as_ever(afflicted, tmp_path):
-    assert afflicted("os.write(inside, b'four'), os.fdatasync(inside), os.fsync(inside)") == "(4, None, None)"
+    assert afflicted("os.pwrite(inside, b'four', 0), os.fdatasync(inside), os.fsync(inside)") == "(4, None, None)"
     assert (tmp_path / "data" / "inside").read_bytes() == b"four"
     assert abs(float(afflicted("time.time()")) - time.time()) < SLACK_S
 
@@ -77,7 +77,7 @@ def test_a_sync_fails(faults, afflicted, call):
     faults.fail_syncs()
     assert afflicted(f"tried(lambda: {call}(inside))") == "Input/output error"
     assert afflicted(f"tried(lambda: {call}(outside))") == "None"
-    assert afflicted("os.write(inside, b'four')") == "4"
+    assert afflicted("os.pwrite(inside, b'four', 0)") == "4"
     faults.heal_disk()
     assert afflicted(f"tried(lambda: {call}(inside))") == "None"
 
@@ -90,12 +90,12 @@ def test_a_sync_of_the_folder_fails(faults, afflicted, tmp_path):
 
 def test_a_write_is_torn_and_the_next_one_fails(faults, afflicted, tmp_path):
     faults.fail_writes()
-    assert afflicted("os.write(inside, b'four')") == "2"
-    assert afflicted("tried(lambda: os.write(inside, b'ur'))") == "Input/output error"
-    assert afflicted("os.write(outside, b'four')") == "4"
+    assert afflicted("os.pwrite(inside, b'four', 0)") == "2"
+    assert afflicted("tried(lambda: os.pwrite(inside, b'ur', 2))") == "Input/output error"
+    assert afflicted("os.pwrite(outside, b'four', 0)") == "4"
     assert (tmp_path / "data" / "inside").read_bytes() == b"fo"
     faults.heal_disk()
-    assert afflicted("os.write(inside, b'ur')") == "2"
+    assert afflicted("os.pwrite(inside, b'ur', 2)") == "2"
 
 
 def test_a_sync_hangs(faults, afflicted):
@@ -108,7 +108,7 @@ def test_a_sync_hangs(faults, afflicted):
 
 def test_a_disk_lies(faults, afflicted, tmp_path):
     faults.lie()
-    assert afflicted("os.write(inside, b'four')") == "4"
+    assert afflicted("os.pwrite(inside, b'four', 0)") == "4"
     assert (tmp_path / "data" / "inside").read_bytes() == b""
 
 
