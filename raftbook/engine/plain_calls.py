@@ -6,7 +6,7 @@ ValueError for an argument that the log could not hold. Everything else is judge
 
 from __future__ import annotations
 
-from operator import index
+from operator import index, ne
 from typing import TYPE_CHECKING, Final, Protocol, SupportsIndex
 
 from raftbook.engine.state.order import Order
@@ -14,7 +14,7 @@ from raftbook.vocabulary.codes import BUY, CANCEL_ORDER, DAY, GTC, NEW_ORDER, NO
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.fields import Text, fields_of
-from raftbook.vocabulary.types import IDENTIFIERS, MAX_DECIMALS, MAX_INTEGER, SYMBOL_PATTERN, Number
+from raftbook.vocabulary.types import CLIENT_ORDER_IDS, IDENTIFIERS, MAX_DECIMALS, MAX_INTEGER, SYMBOL_PATTERN, Number
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -65,7 +65,7 @@ def set_new_order(
     request.book = book = state.books.get(name)
     request.symbol = _new_symbol(name) if book is None else book.symbol
     _set_account(state, account)
-    _set_client_order_id(request, client_order_id)
+    _set_client_order_id(state, client_order_id)
     request.side = _word("side", side, BUY, SELL, "BUY or SELL")
     request.order_type = order_type
     request.time_in_force = _word("time_in_force", time_in_force, GTC, DAY, "TimeInForce.GTC, IOC, FOK or DAY")
@@ -108,7 +108,7 @@ def _set_order_name(state: State, account: Name, client_order_id: Name | None, o
     _set_account(state, account)
     if client_order_id is not None and order_id is None:
         request.order_id = NONE
-        _set_client_order_id(request, client_order_id)
+        _set_client_order_id(state, client_order_id)
     elif client_order_id is None and order_id is not None:
         request.order_id = integer("order_id", order_id, 1)
         request.client_order_id = b""
@@ -129,9 +129,18 @@ def _set_account(state: State, account: Name) -> None:
     request.account = encoded.decode()  # `name` may be of a subclass of str, which a snapshot cannot hold.
 
 
-def _set_client_order_id(request: Request, client_order_id: Name) -> None:
-    name = _text("client_order_id", client_order_id)
-    if not request.set_client_order_id(name.encode()):
+def _set_client_order_id(state: State, client_order_id: Name) -> None:
+    """Finds the order too. Call it after `_set_account`."""
+    request, name = state.request, _text("client_order_id", client_order_id)
+    request.client_order_id = text = name.encode()
+    account = request.known_account
+    if account is None:
+        request.known_order = state.registry.closed.find(request.account, text)
+    else:
+        request.known_order = account.open_orders.get(text) or account.closed_orders.get(text)
+    if request.known_order is None and not (IDENTIFIERS if request.feature_level == 1 else CLIENT_ORDER_IDS).allows(
+        text
+    ):
         raise _invalid_name("client_order_id", name, request.feature_level)
 
 
@@ -190,9 +199,10 @@ def _wrong_type(name: str, value: object, expected: str) -> TypeError:
 
 
 def _flag(name: str, value: object) -> bool:
-    if value not in (False, True):
+    flag = bool(value)
+    if ne(value, flag):  # Compiled, `!=` must return a bool, and that of numpy does not.
         raise TypeError(f"{name} must be True or False, not {_shown(value)}")
-    return bool(value)
+    return flag
 
 
 def _text(name: str, value: Name) -> str:

@@ -313,7 +313,7 @@ class Journal:
     def _last_trade(
         self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool
     ) -> Trade:
-        """The trade that was just written. Decoding it would take three times as long."""
+        """The trade that was just written. Decoding it would take much longer."""
         settlement = book.listing.settlement
         return Trade(
             _TRADE,

@@ -383,13 +383,7 @@ class Request(OrderRequest):
         end: i64 = at + SHORT_TEXT_SIZES[first]
         if end == at:
             end += size_of_string(raw, at, TEXT)
-        if not self.set_client_order_id(raw[at + HEAD_SIZES[first] : end]):
-            raise ValueError("not a valid client order id")
-        return end
-
-    def set_client_order_id(self, text: bytes) -> bool:
-        """Finds the order of this id, once the account is set. Returns whether the id is valid."""
-        self.client_order_id = text
+        self.client_order_id = text = raw[at + HEAD_SIZES[first] : end]
         account = self.known_account
         known: Order | bytes | None
         if account is None:
@@ -399,9 +393,11 @@ class Request(OrderRequest):
             if known is None:
                 known = account.closed_orders.get(text)
         self.known_order = known
-        if known is not None or self.original is not None:
-            return True
-        return (IDENTIFIERS if self.feature_level == 1 else CLIENT_ORDER_IDS).allows(text)
+        if known is None and self.original is None:
+            check = IDENTIFIERS if self.feature_level == 1 else CLIENT_ORDER_IDS
+            if not check.allows(text):
+                raise ValueError("not a valid client order id")
+        return end
 
     def _read_not_after(self, raw: bytes, at: i64) -> i64:
         if raw[at] == NULL:
