@@ -132,15 +132,17 @@ class Visit(ABC):
         allowed: list[Request] = []
         others: list[Request] = []
         for request in requests:
+            caller = request.caller or self.caller
             try:
-                self.caller.check_has_key()
+                caller.check_has_key()
                 if len(allowed) >= room:
                     raise BusyError(
                         f"{self._limits.max_outstanding_per_connection} commands of this connection are waiting for an "
                         "answer, which is the limit; wait for some of the answers"
                     )
-                self.caller.count_request()
-                self.caller.check_command(request.command)
+                if request.caller is None:
+                    caller.count_request()
+                caller.check_command(request.command)
             except RaftbookError as error:
                 others += refused([request], error)
             else:

@@ -2,8 +2,9 @@
 
     may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ a large mass cancel? ──▶ key still valid? ──▶ intake
 
-`submit` is for a request that waits for its commands. `OrderEntry` is for a connection, which sends many and does not
-wait. Both take these steps.
+An `OrderEntry` takes these steps for commands that are answered one by one. Each connection has one, and all requests
+with a single command share one. A request takes them by itself if it has a batch, which is taken or refused as a whole,
+or if it may have to wait before it is entered, which would hold up the others.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, final
+from typing import Final, cast, final
 
 from raftbook.binary_format.orders import Submission
 from raftbook.desk.caller import Caller
@@ -67,22 +68,15 @@ async def _prepare(
     return until, canceled
 
 
-async def submit(
+async def _submit_together(
     service: NodeService, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
 ) -> Sequence[Report]:
-    """Enters the commands, and waits up to `wait_s` for their reports. Raises RaftbookError.
+    """Very many commands are entered in parts, with commands of others between them.
 
-    If a `cancel_all` cancels very many orders, this takes some time, whatever `wait_s` is. `when_joined` is called
-    before the first command is entered, when the node has the state of the cluster.
-
-    Very many commands are entered in parts, with commands of others between them. But a client that does not wait asks
-    for the reports by consecutive numbers, so its commands are entered together.
+    But a client that does not wait asks for the reports by consecutive numbers, so its commands are entered together.
     """
-    for command in commands:
-        caller.check_command(command)
     check_not_draining(service)
     until, canceled = await _prepare(service, caller, commands, wait_s, when_joined)
-    caller.has_submitted = True
     clock = asyncio.get_running_loop().time
     reports: list[Report] = []
     while len(reports) < len(commands):
@@ -147,13 +141,13 @@ class OrderEntry:
 
     def enter(self, requests: Sequence[Request]) -> None:
         if not self._arrived:
-            asyncio.get_running_loop().call_soon(self._hand_over)
+            asyncio.get_running_loop().call_soon(self.hand_over)
         self._arrived.extend(requests)
 
     async def close(self) -> None:
         """Returns when the node has all commands. They get no answer."""
         self._answer = _nothing
-        self._hand_over()
+        self.hand_over()
         while self._preparing is not None:
             await self._preparing
         self._alarm.cancel()
@@ -163,7 +157,7 @@ class OrderEntry:
         self._waiting_count = 0
         self._reported.clear()
 
-    def _hand_over(self) -> None:
+    def hand_over(self) -> None:
         """Enters the commands before the first one that may have to wait, and begins to prepare that one."""
         if self._preparing is not None or not self._arrived:
             return
@@ -186,7 +180,8 @@ class OrderEntry:
     async def _prepare_first(self) -> None:
         request = self._arrived[0]
         try:
-            until, canceled = await _prepare(self._service, self._caller, [request.command], request.wait_s, _nothing)
+            caller = request.caller or self._caller
+            until, canceled = await _prepare(self._service, caller, [request.command], request.wait_s, _nothing)
         except Exception as error:  # noqa: BLE001 (it is the answer)
             self._answer(refused([request], error))
         else:
@@ -195,13 +190,16 @@ class OrderEntry:
             self._enter([request])
         del self._arrived[0]
         self._preparing = None
-        self._hand_over()
+        self.hand_over()
 
     def _enter(self, requests: list[Request]) -> None:
         entered = _Entered(requests, asyncio.get_running_loop().time())
         commands = [request.command for request in requests]
         try:
             self._caller.check_current()  # The key may have been revoked in this turn.
+            for request in requests:
+                if request.caller is not None:
+                    request.caller.check_current()
             entered.first_sequence = self._service.enter(commands, partial(self._take_reports, entered))
         except Exception as error:  # noqa: BLE001 (it is the answer)
             if len(requests) > 1 and isinstance(error, RaftbookError):
@@ -277,3 +275,44 @@ class OrderEntry:
             self._answer(overdue)
         if entered.waiting_count > 0:
             self._alarm.set(soonest, self._give_up)
+
+
+def _wake(requests: Sequence[Request]) -> None:
+    for request in requests:
+        answered = cast("asyncio.Future[None]", request.label)
+        if not answered.done():  # Its task may have been canceled.
+            answered.set_result(None)
+
+
+@final
+class RequestEntry:
+    """The commands of all requests that wait for their reports. `nobody` is a caller without a key."""
+
+    def __init__(self, service: NodeService, nobody: Caller) -> None:
+        self._service = service
+        self._shared = OrderEntry(service, nobody, _wake)
+
+    async def submit(
+        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+    ) -> Sequence[Report]:
+        """Enters the commands, and waits up to `wait_s` for their reports. Raises RaftbookError.
+
+        If a `cancel_all` cancels very many orders, this takes some time, whatever `wait_s` is. `when_joined` is called
+        before the first command is entered, when the node has the state of the cluster.
+        """
+        for command in commands:
+            caller.check_command(command)
+        caller.has_submitted = True
+        if len(commands) != 1 or type(commands[0]) is _CancelAll or not self._service.has_joined:
+            self._shared.hand_over()  # Earlier requests go first.
+            return await _submit_together(self._service, caller, commands, wait_s, when_joined)
+        when_joined()
+        answered = asyncio.get_running_loop().create_future()
+        request = Request(commands[0], wait_s, answered)
+        request.caller = caller
+        self._shared.enter([request])
+        await answered
+        report = request.report
+        if not isinstance(report, Report):
+            raise request.take_problem()
+        return [report]

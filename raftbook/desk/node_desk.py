@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import Final, cast
 
 from raftbook.desk.caller import Caller, Rules
 from raftbook.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.desk.disclosure import ReportWriter
-from raftbook.desk.entry import OrderEntry, check_not_draining, submit
+from raftbook.desk.entry import OrderEntry, RequestEntry, check_not_draining
 from raftbook.desk.feeds.delivery import Delivery, MessageChannel, Subscription
 from raftbook.desk.feeds.staleness import StaleNotices
 from raftbook.desk.keys import Keys
@@ -41,6 +41,7 @@ class NodeDesk(Desk):
         rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
         super().__init__(config.limits, rules, keys)
         self._service = service
+        self._entry = RequestEntry(service, Caller(rules, ""))
         self.clock = service.clock
         self.reads: Reads = service
         master_file = config.security.hmac_master_file
@@ -106,11 +107,11 @@ class NodeDesk(Desk):
                 allowed.append(element)
         return allowed, errors
 
-    async def submit(
+    def submit(
         self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None] = lambda: None
-    ) -> Sequence[Report]:
-        """See `entry.submit`."""
-        return await submit(self._service, caller, commands, wait_s, when_joined)
+    ) -> Coroutine[None, None, Sequence[Report]]:
+        """See `RequestEntry.submit`."""
+        return self._entry.submit(caller, commands, wait_s, when_joined)
 
     def writer(self, caller: Caller) -> ReportWriter:
         return ReportWriter(self._service.state.exchange.instruments, caller)

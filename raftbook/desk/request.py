@@ -8,6 +8,7 @@ from typing import Any, Final, final
 
 from mypy_extensions import mypyc_attr
 
+from raftbook.desk.caller import Caller
 from raftbook.errors import RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.problems import unexpected
@@ -27,17 +28,25 @@ class Request:
     The answer is either `report` or `problem`. After `wait_s`, the report says `pending`.
     """
 
-    __slots__ = ("canceled", "command", "label", "problem", "report", "wait_s")
+    __slots__ = ("caller", "canceled", "command", "label", "problem", "report", "wait_s")
 
     def __init__(self, command: Any, wait_s: float, label: object) -> None:
         self.command = command
         self.wait_s = wait_s
         self.label = label
+        self.caller: Caller | None = None
+        """Set it if the command came with a key of its own, and was counted as a request. Else it is the visit's."""
         self.canceled: tuple[OrderEvent, ...] = ()
         """The orders that were canceled before a `cancel_all`, for its report."""
         self.report: Report | Json | None = None
         """Write it with `Visit.writer`, which leaves out what the caller may not see. A shard's report is JSON."""
         self.problem: RaftbookError | None = None
+
+    def take_problem(self) -> RaftbookError:
+        """The problem, to be raised. Its traceback will refer to this request, which must not refer back to it."""
+        problem, self.problem = self.problem, None
+        assert problem is not None, "an answer is a report or a problem"
+        return problem
 
 
 Answer = Callable[[Sequence[Request]], None]

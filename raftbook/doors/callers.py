@@ -12,12 +12,20 @@ from raftbook.security.client_addresses import source_of
 from raftbook.server.request_log import KEY_ID
 
 _CALLER: Final = "raftbook.caller"
+_DESK: Final = "raftbook.desk"
 
 
 def admit(desk: Desk, scope: Scope) -> None:
     """The entrance calls this for every request. For IPv6, the address is the network of the site."""
     client = scope.get("client")
     scope[_CALLER] = desk.admit("unknown" if client is None else source_of(client[0]))
+    scope[_DESK] = desk
+
+
+def desk_of(scope: Scope) -> Desk:
+    """The desk that has admitted the request."""
+    desk: Desk = scope[_DESK]
+    return desk
 
 
 def caller_of(scope: Scope) -> Caller:

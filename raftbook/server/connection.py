@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from email.utils import formatdate
-from functools import lru_cache
+from functools import cache, lru_cache
 from http import HTTPStatus
 from typing import Final
 
@@ -18,7 +17,7 @@ from raftbook.errors import ProblemError
 from raftbook.server.formats.problems import problem_response
 from raftbook.server.quota import Share
 
-_CONTROL_CHARACTERS: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
+_CONTROL_CHARACTERS: Final = bytes([*range(0x09), *range(0x0A, 0x20), 0x7F])
 
 
 @lru_cache(maxsize=1)
@@ -26,14 +25,16 @@ def _date(unix_time_s: int) -> bytes:
     return formatdate(unix_time_s, usegmt=True).encode()
 
 
+@cache
+def _status_line(status: int) -> bytes:
+    return f"HTTP/1.1 {status} {HTTPStatus(status).phrase}".encode()
+
+
 def answer_head(status: int, fields: Iterable[tuple[bytes, bytes]], *, is_last: bool) -> bytes:
     """The status line and the fields of an answer; the last one on a connection says so."""
-    lines = [
-        f"HTTP/1.1 {status} {HTTPStatus(status).phrase}".encode(),
-        b"date: " + _date(int(time.time())),
-        *(name + b": " + value for name, value in fields),
-    ]
-    assert not any(map(_CONTROL_CHARACTERS.search, lines)), "a field must not end early, or begin another one"
+    lines = [_status_line(status), b"date: " + _date(int(time.time())), *map(b": ".join, fields)]
+    text = b"".join(lines)
+    assert text.translate(None, _CONTROL_CHARACTERS) == text, "a field must not end early, or begin another one"
     if is_last:
         lines.append(b"connection: close")
     return b"\r\n".join([*lines, b"", b""])

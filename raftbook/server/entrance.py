@@ -5,7 +5,7 @@ request ──▶ whose address? ──▶ log and count ──▶ which door? �
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from starlette.routing import Route
@@ -53,10 +53,12 @@ class Entrance:
         counts.expect(route for door in doors for route in door.routes)
         self._app = ForwardedClients(RequestLog(self._lead, counts), trusted_proxies)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await self._app(scope, receive, send)
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        return self._app(scope, receive, send)
 
-    async def _lead(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def _lead(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         path = f"{scope['path']}/"
-        app = next((app for paths, app in self._ways if path.startswith(paths)), self._ways[-1][1])
-        await app(scope, receive, send)
+        for paths, app in self._ways:
+            if path.startswith(paths):
+                return app(scope, receive, send)
+        return self._ways[-1][1](scope, receive, send)

@@ -52,6 +52,7 @@ MAX_UNREAD_BYTES: Final = 64 << 10
 """Of a body; no more is read from the client until the application has taken them."""
 
 _FIELD_OVERHEAD_BYTES: Final = len(": \r\n")
+_SWITCHING_PROTOCOLS: Final = HTTPStatus.SWITCHING_PROTOCOLS
 
 PROBE_S: Final = 0.5
 """How often the server checks that a client is there, if it has ended its side of the connection during a read."""
@@ -500,9 +501,9 @@ class Exchange:
         if self._expects_continue and not self._is_over:
             self._expects_continue = False
             self._connection.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        if not self._is_over:
+        if not self._is_over and not self._news.is_set():
             await self._news.wait()
-            self._news.clear()
+        self._news.clear()
         if self._is_over:
             return {"type": "http.disconnect"}
         body = bytes(self._body)
@@ -511,11 +512,12 @@ class Exchange:
         return {"type": "http.request", "body": body, "more_body": not self._is_body_whole}
 
     async def send(self, message: Message) -> None:
-        await self._connection.writable.wait()
+        if not self._connection.writable.is_set():
+            await self._connection.writable.wait()
         if self._is_over:
             return
         if message["type"] == "http.response.start":
-            if message["status"] == HTTPStatus.SWITCHING_PROTOCOLS:
+            if message["status"] == _SWITCHING_PROTOCOLS:
                 self.disconnect()
                 self._connection.upgrade(message["headers"], message["begin"])
             else:
@@ -538,7 +540,8 @@ class Exchange:
         if self._expects_continue and not self._is_body_whole:
             self.keep_alive = False  # The client may leave the body out, and its next request would be taken for it.
         self._expects_continue = False
-        length = next((int(value) for name, value in fields if name == b"content-length"), None)
+        announced = dict(fields).get(b"content-length")
+        length = None if announced is None else int(announced)
         if length is None and status in (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED):
             length = 0
         self._unwritten_bytes = length

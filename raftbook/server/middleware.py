@@ -1,34 +1,35 @@
-"""ASGI middleware that every request passes. The middleware for web pages is in origins.py."""
+"""ASGI middleware that every request passes. The middleware for web pages is in origins.py.
+
+It returns what the next application returns, and does not await it: that saves a coroutine for each request.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 
-from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftbook.errors import ProblemError
 from raftbook.security.client_addresses import TrustedProxies
-from raftbook.server.formats.problems import problem_response, unexpected
+from raftbook.server.formats.headers import list_header_of
+from raftbook.server.formats.problems import problem_response
 
 
 @dataclass
 class AnswerHeaders:
-    """Adds `headers` to every answer. Calls `headers` when the answer is sent."""
+    """Adds `headers` to every answer. Calls `headers` when the answer is sent. Their names must be in lower case."""
 
     app: ASGIApp
-    headers: Callable[[Scope], Mapping[str, str]]
+    headers: Callable[[Scope], list[tuple[bytes, bytes]]]
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def send_with_headers(message: Message) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        def send_with_headers(message: Message) -> Awaitable[None]:
             if message["type"] == "http.response.start":
-                # Starlette's classes for headers would take longer than the rest of this.
-                added = [(name.lower().encode(), value.encode()) for name, value in self.headers(scope).items()]
-                message["headers"] = [*message.get("headers", ()), *added]
-            await send(message)
+                message["headers"] = [*message.get("headers", ()), *self.headers(scope)]
+            return send(message)
 
-        await self.app(scope, receive, send_with_headers)
+        return self.app(scope, receive, send_with_headers)
 
 
 @dataclass
@@ -42,13 +43,13 @@ class Checked:
     check: Callable[[Scope], None]
     refuse: Callable[[ProblemError], ASGIApp] = problem_response
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         answer: ASGIApp = self.app
         try:
             self.check(scope)
         except ProblemError as problem:
             answer = self.refuse(problem)
-        await answer(scope, receive, send)
+        return answer(scope, receive, send)
 
 
 class ForwardedClients:
@@ -62,34 +63,11 @@ class ForwardedClients:
         self._app = app
         self._proxies = TrustedProxies(trusted_proxies)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         client = scope.get("client")
         if self._proxies and client is not None:
-            forwarded_for = ",".join(Headers(scope=scope).getlist("x-forwarded-for"))
+            forwarded_for = list_header_of(scope, b"x-forwarded-for")
             address = self._proxies.client_of(client[0], forwarded_for)
             if address != client[0]:
                 scope["client"] = (address, 0)  # Proxies do not send the port.
-        await self._app(scope, receive, send)
-
-
-@dataclass
-class UnexpectedErrors:
-    """Logs an unexpected exception, and answers with a 500 problem that has no details of it."""
-
-    app: ASGIApp
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        started = False
-
-        async def send_and_note(message: Message) -> None:
-            nonlocal started
-            started = started or message["type"] == "http.response.start"
-            await send(message)
-
-        try:
-            await self.app(scope, receive, send_and_note)
-        except Exception as error:
-            problem = unexpected(error, method=scope["method"], path=scope["path"])
-            if started:
-                raise
-            await problem_response(problem)(scope, receive, send)
+        return self._app(scope, receive, send)

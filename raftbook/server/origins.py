@@ -11,13 +11,13 @@ proves the name.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final
 from urllib.parse import urlsplit
 
-from starlette.datastructures import Headers, MutableHeaders
+from starlette.datastructures import MutableHeaders
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -25,6 +25,7 @@ from raftbook.config.cluster import is_loopback
 from raftbook.errors import ProblemError
 from raftbook.security.signing import CLUSTER_ID_HEADER, KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 from raftbook.server.conversation import is_handshake
+from raftbook.server.formats.headers import header_of
 from raftbook.server.formats.problems import problem_response
 
 _LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost", "[::1]")
@@ -58,9 +59,9 @@ class AllowedOrigins:
 
     def is_known_host(self, host: str) -> bool:
         """Whether `host` (HOST or HOST:PORT) is a name of this node. The port may differ, as for a tunnel."""
-        name = _host_of(host)
-        if not self._on_loopback or is_loopback(name):
+        if not self._on_loopback or _is_loopback_address(host):
             return True
+        name = _host_of(host)
         return name != "" and name in (*self._proxied_hosts, *map(_host_of, self._api_addresses()))
 
     def allows(self, origin: str, scheme: str, host: str) -> bool:
@@ -87,19 +88,9 @@ class OnlyOwnPages:
     origins: AllowedOrigins
     refuse: Callable[[ProblemError], ASGIApp] = problem_response
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        headers = Headers(scope=scope)
-        host: str | None = headers.get("host")
-        origin: str | None = headers.get("origin")
-
-        async def send_readable(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                answer = MutableHeaders(scope=message)
-                answer["Access-Control-Allow-Origin"] = str(origin)
-                answer["Access-Control-Expose-Headers"] = "*"
-                answer.add_vary_header("Origin")
-            await send(message)
-
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        host, origin = header_of(scope, b"host"), header_of(scope, b"origin")
+        app = self.app
         # Over TLS, the browser has compared the host with the certificate.
         if host is not None and scope["scheme"] == "http" and not self.origins.is_known_host(host):
             problem = ProblemError(
@@ -109,18 +100,16 @@ class OnlyOwnPages:
                 "localhost, 127.0.0.1, [::1], or the api_address in the configuration. If that is the name of your "
                 "reverse proxy, add its origin to allowed_origins in [security]",
             )
-            await self.refuse(problem)(scope, receive, send)
+            app = self.refuse(problem)
         elif origin is None:
-            await self.app(scope, receive, send)
+            pass
         elif self.origins.allows(origin, scope["scheme"], host or ""):
-            if scope["method"] == "OPTIONS" and "access-control-request-method" in headers:
+            if scope["method"] == "OPTIONS" and header_of(scope, b"access-control-request-method") is not None:
                 allowed = {"Access-Control-Allow-Origin": origin, **_PREFLIGHT_HEADERS}
-                await Response(status_code=204, headers=allowed)(scope, receive, send)
+                app = Response(status_code=204, headers=allowed)
             else:
-                await self.app(scope, receive, send_readable)
-        elif scope["method"] in _READING_METHODS and not is_handshake(scope):
-            await self.app(scope, receive, send)
-        else:
+                send = partial(_send_readable, origin, send)
+        elif scope["method"] not in _READING_METHODS or is_handshake(scope):
             problem = ProblemError(
                 403,
                 "foreign_origin",
@@ -128,7 +117,23 @@ class OnlyOwnPages:
                 "may. Open the page at the api_address of a node as it is in the configuration. If your own reverse "
                 "proxy serves the page, add its origin to allowed_origins in [security]",
             )
-            await self.refuse(problem)(scope, receive, send)
+            app = self.refuse(problem)
+        return app(scope, receive, send)
+
+
+def _send_readable(origin: str, send: Send, message: Message) -> Awaitable[None]:
+    if message["type"] == "http.response.start":
+        answer = MutableHeaders(scope=message)
+        answer["Access-Control-Allow-Origin"] = origin
+        answer["Access-Control-Expose-Headers"] = "*"
+        answer.add_vary_header("Origin")
+    return send(message)
+
+
+@lru_cache(maxsize=8)
+def _is_loopback_address(address: str) -> bool:
+    """Cached, since each request has a Host, and parsing it takes long."""
+    return is_loopback(_host_of(address))
 
 
 @lru_cache(maxsize=8)

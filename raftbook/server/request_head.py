@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import Final, final
 
 from raftbook.errors import ProblemError
 
@@ -11,13 +11,15 @@ _HOST: Final = re.compile(rb"(?:\[[\w:.%~-]+\]|[\w.~!$&'()*+,;=%-]*)(?::\d*)?")
 _WHOLE_URL: Final = re.compile(rb"https?://([^/?]+)/?(.*)", re.IGNORECASE | re.DOTALL)
 
 
-class RequestHead(NamedTuple):
+@final
+class RequestHead:
     """The names of `fields` are in lower case, and their values have no spaces around them."""
 
-    method: str
-    target: bytes
-    version: str
-    fields: list[tuple[bytes, bytes]]
+    def __init__(self, method: str, target: bytes, version: str, fields: list[tuple[bytes, bytes]]) -> None:
+        self.method = method
+        self.target = target
+        self.version = version
+        self.fields = fields
 
     def values(self, name: bytes) -> list[bytes]:
         return [value for field, value in self.fields if field == name]
@@ -34,11 +36,11 @@ class RequestHead(NamedTuple):
         return self.version == "1.1" and self.has(b"expect", b"100-continue")
 
     def without(self, name: bytes) -> RequestHead:
-        return self._replace(fields=[field for field in self.fields if field[0] != name])
+        return RequestHead(self.method, self.target, self.version, [field for field in self.fields if field[0] != name])
 
     def to_bytes(self) -> bytes:
         first = b"%s %s HTTP/%s" % (self.method.encode(), self.target, self.version.encode())
-        return b"\r\n".join([first, *(b"%s: %s" % field for field in self.fields), b"", b""])
+        return b"\r\n".join([first, *[b"%s: %s" % field for field in self.fields], b"", b""])
 
     def checked(self) -> RequestHead | ProblemError:
         """The head with a path as its target, or why it is refused."""
@@ -63,7 +65,8 @@ class RequestHead(NamedTuple):
         if url is None or not _HOST.fullmatch(url[1]):
             return _malformed("the target of the request is not valid; expected a path, such as /v1/orders")
         # The host in a whole URL replaces the Host field (RFC 9112, section 3.2.2).
-        return self._replace(target=b"/" + url[2], fields=[(b"host", url[1]), *self.without(b"host").fields])
+        fields = [(b"host", url[1]), *self.without(b"host").fields]
+        return RequestHead(self.method, b"/" + url[2], self.version, fields)
 
 
 def _malformed(reason: str) -> ProblemError:

@@ -8,7 +8,7 @@ import logging
 import re
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import structlog
@@ -55,13 +55,13 @@ class RequestLog:
         request_id = _given_id(scope) or f"{self._prefix}-{next(self._numbers)}"
         status = _NOT_ANSWERED
 
-        async def send_with_id(message: Message) -> None:
+        def send_with_id(message: Message) -> Awaitable[None]:
             nonlocal status
             if message["type"] == "http.response.start":
                 status = message["status"]
                 # Starlette's classes for headers would take longer than the rest of this.
                 message["headers"] = [*message.get("headers", ()), (_HEADER, request_id.encode())]
-            await send(message)
+            return send(message)
 
         try:
             if _is_wanted(logging.DEBUG):

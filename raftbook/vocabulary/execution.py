@@ -10,6 +10,7 @@ from mypy_extensions import mypyc_attr
 
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import (
+    TRUE,
     decode_events,
     decode_order,
     encode_event,
@@ -32,6 +33,8 @@ _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "o
 APART: Final = -2
 """An order at the place `APART - n` begins at byte n of `EntryResult.orders`."""
 _MARK_BYTES: Final = 24
+_DUPLICATE_BEFORE_END: Final = 2
+"""An `order_accepted` ends with `duplicate` and `prevented_by_order_id`, which have one byte each."""
 
 QUEUE_CHANGE: Final = Struct("<6q")
 """One change of the queue at a price. Its six integers are:
@@ -270,6 +273,13 @@ class Execution:
         if at <= APART:
             raw, at = self.result.orders, APART - at
         return b"" if at == NONE else raw[at : end_of_record(raw, at)]
+
+    @property
+    def is_duplicate_order(self) -> bool:
+        """Of an accepted new order: whether it is a copy of an earlier one. O(1)."""
+        if self.result is None:
+            return bool(getattr(self.events[0], "duplicate", False))
+        return self.event_count == 1 and self.result.events[self.end - _DUPLICATE_BEFORE_END] == TRUE
 
     def as_bytes(self) -> Execution:
         """The same execution with its events as bytes. O(events) if they are objects."""

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import json
 import tracemalloc
 
 import pytest
+from msgspec import Raw
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from raftbook.doors.binance.ws_requests import texts_of
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import RevokeKey
+from tests.binance.conftest import open_market
+from tests.binance.signing import Trader, done
 from tests.binance.test_market import get
 from tests.binance.ws_client import open_ws
 from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
@@ -200,3 +205,77 @@ async def test_requests_are_carried_out_as_they_come(alice, keyed_service):
     answers = [await alice.hear() for _ in range(40)]
     assert {answer["status"] for answer in answers} == {200}
     assert keyed_service.state.exchange.orders("alice") == []
+
+
+# --- The short way of orders ------------------------------------------------------------------------------------------
+
+
+async def test_orders_and_cancels_wait_without_a_task(alice, keyed_service):
+    await alice.done("ping")
+    keyed_service.stall()
+    tasks, before = asyncio.all_tasks(), keyed_service.taken
+    for number in range(10):
+        await alice.say("order.place", **alice.signed(**ORDER, quantity="1", newClientOrderId=str(number)))
+        await alice.say("v3/order.cancel", **alice.signed(symbol="SPOT", origClientOrderId=str(number)))
+    await keyed_service.has_taken(before + 20)
+    assert asyncio.all_tasks() <= tasks
+    keyed_service.resume()
+    assert [(await alice.hear())["result"]["status"] for _ in range(20)] == ["NEW", "CANCELED"] * 10
+
+
+async def test_orders_keep_their_place_among_other_requests(alice, keyed_service):
+    """All messages come in one turn of the loop, so none has begun when the next is read."""
+    await alice.say("order.place", **alice.signed(**ORDER, quantity="1", newClientOrderId="first"))
+    await alice.say("session.logon", **alice.signed())
+    await alice.say("order.place", **ORDER, quantity="1", newClientOrderId="second")
+    await alice.say("openOrders.cancelAll", symbol="SPOT")
+    await alice.say("order.place", **ORDER, quantity="1", newClientOrderId="third")
+    answers = {answer["id"]: answer["result"] for answer in [await alice.hear() for _ in range(5)]}
+    assert [order["origClientOrderId"] for order in answers[4]] == ["first", "second"]
+    assert [order.client_order_id for order in keyed_service.state.exchange.orders("alice")] == ["third"]
+
+
+async def test_each_order_has_its_own_key_which_may_be_revoked_in_the_turn_in_which_it_comes(
+    alice, keyed_service, monkeypatch
+):
+    def revoke_first(_service: MemoryNode) -> bool:
+        monkeypatch.undo()
+        keyed_service.execute(RevokeKey(ALICE.key_id))
+        return True
+
+    monkeypatch.setattr(MemoryNode, "has_joined", property(revoke_first))
+    await alice.say("order.place", **alice.signed(**ORDER, quantity="1"))
+    alice.key = BOB
+    await alice.say("order.place", **alice.signed(**ORDER | {"side": "SELL"}, quantity="1"))
+    refused, placed = await alice.hear(), await alice.hear()
+    assert (refused["id"], refused["error"]["code"], placed["result"]["status"]) == (1, -2015, "NEW")
+    assert [order.account for order in keyed_service.state.exchange.orders()] == ["bob"]
+
+
+async def test_the_answers_to_orders_are_those_of_http(node, url, service, bob):
+    await bob.place("SELL", 1, "9.50")
+    async with open_ws(url, service, "alice") as client:
+        order = {**ORDER, "quantity": "3", "newClientOrderId": "a1"}
+        placed = await client.done("order.place", **client.signed(**order))
+        assert (placed["status"], [fill["qty"] for fill in placed["fills"]]) == ("PARTIALLY_FILLED", ["1"])
+        assert await client.done("order.place", **client.signed(**order)) == placed, "a copy is not entered again"
+        assert done(await Trader(node, service, "alice").ask("POST", "order", **order)) == placed
+        refused = await client.ask("order.cancel", **client.signed(symbol="SPOT", origClientOrderId="none"))
+        assert (refused["status"], refused["error"]) == (400, {"code": -2011, "msg": "Unknown order sent."})
+
+
+async def test_orders_and_other_requests_share_the_limit_of_a_connection():
+    service = MemoryNode(make_config(max_outstanding_per_connection=2))
+    async with open_market(service), serve(with_binance(service)) as url, open_ws(url, service, "alice") as client:
+        service.stall()
+        await client.say("order.place", **client.signed(**ORDER, quantity="1"))
+        await client.say("openOrders.cancelAll", **client.signed(symbol="SPOT"))
+        assert (await client.ask("order.place", **client.signed(**ORDER, quantity="2")))["error"]["code"] == -1003
+        service.resume()
+        assert [(await client.hear())["status"] for _ in range(2)] == [200, 200]
+        await client.done("order.place", **client.signed(**ORDER, quantity="3"))
+
+
+@pytest.mark.parametrize("written", ["7", "-7", "0", "-0", "1.50", "1e2", "true", "[1]", "9" * 30, "9" * 5000], ids=len)
+def test_a_parameter_that_is_no_text_stays_as_it_was_written(written):
+    assert texts_of(Raw(f'{{"a": "\\u0041", "b": {written}}}'.encode())) == {"a": "A", "b": written}

@@ -30,7 +30,10 @@ class Outlet:
 
     def say_soon(self, message: Json, encoding: Encoding) -> None:
         """Writes the message at the end of this turn of the loop, together with others."""
-        if self.queue(encoding.frame(message)):
+        self.write_soon(encoding.frame(message))
+
+    def write_soon(self, frames: bytes) -> None:
+        if self.queue(frames):
             asyncio.get_running_loop().call_soon(self.flush)
 
     def queue(self, frames: bytes) -> bool:

@@ -10,7 +10,7 @@ import math
 from typing import Final
 from urllib.parse import unquote_plus
 
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import ClientDisconnect
 from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
@@ -20,7 +20,8 @@ from raftbook.doors.binance.common.errors import REPEATED, UNSUPPORTED, BinanceE
 from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.callers import caller_of, keep_caller
 from raftbook.json_format import dumps
-from raftbook.server.formats.bodies import read_body
+from raftbook.server.formats.bodies import has_body, read_body
+from raftbook.server.formats.headers import header_of
 from raftbook.server.formats.media_types import JSON
 from raftbook.server.formats.problems import STALE_HEADER
 from raftbook.vocabulary.types import Role
@@ -28,7 +29,6 @@ from raftbook.vocabulary.types import Role
 _USED_WEIGHT: Final = "X-MBX-USED-WEIGHT-1M"
 _ORDER_COUNT: Final = "X-MBX-ORDER-COUNT-10S"
 _KEY: Final = b"x-mbx-apikey"
-_OF_BODIES: Final = (b"content-length", b"transfer-encoding")
 
 
 class HttpApi:
@@ -60,15 +60,16 @@ class HttpApi:
             raise BinanceError(UNSUPPORTED)
         scope["route"] = self.routes[place]
         body = b""
-        if any(name in _OF_BODIES for name, _ in scope["headers"]):
-            body = await read_body(Request(scope, receive), self._backend.desk.limits.max_body_bytes)
+        if has_body(scope):
+            body = await read_body(scope, receive, self._backend.desk.limits.max_body_bytes)
         query = scope["query_string"]
         given = fields_of(body) | fields_of(query)
         caller, signer = caller_of(scope), None
         if request.role is not None:
-            key = next((value.decode("latin-1") for name, value in scope["headers"] if name == _KEY), "")
+            key = header_of(scope, _KEY) or ""
             signed = signed_part(query) + signed_part(body)
-            signer = self._backend.keys.signer(caller, key, signed, given.get("signature", ""), given, request.role)
+            signature, now = given.get("signature", ""), self._backend.reads.log_time_now
+            signer = self._backend.keys.signer(caller, key, signed, signature, given, request.role, now)
             keep_caller(scope, caller)
         answer = await self._backend.answer(request, given, caller, signer)
         if signer is not None and request.role is Role.TRADE:
@@ -93,9 +94,11 @@ def signed_part(form: bytes) -> bytes:
 def fields_of(form: bytes) -> dict[str, str]:
     """The fields of a query, or of a form in a body."""
     fields: dict[str, str] = {}
-    for pair in filter(None, form.decode(errors="replace").split("&")):
+    for pair in form.decode(errors="replace").split("&"):
+        if not pair:
+            continue
         name, _, value = pair.partition("=")
         if name in fields:
             raise BinanceError(REPEATED)
-        fields[name] = unquote_plus(value)
+        fields[name] = unquote_plus(value) if "%" in value or "+" in value else value
     return fields

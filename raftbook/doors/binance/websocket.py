@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
+from collections.abc import Sequence
 from typing import Annotated, Final
 
 import msgspec
@@ -12,6 +13,7 @@ from starlette.types import Scope
 from raftbook.desk.caller import Caller
 from raftbook.desk.desk import Client
 from raftbook.desk.node_desk import NodeVisit
+from raftbook.desk.request import Request
 from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.callers import caller_of
 from raftbook.doors.session import Session
@@ -39,7 +41,10 @@ class MessageSession(Session):
     def __init__(self, backend: Backend, scope: Scope, socket: Socket) -> None:
         super().__init__(backend.desk, socket)
         self._backend = backend
-        self._visit = backend.desk.visit(caller_of(scope), Client(self._outlet))
+        self._visit = backend.desk.visit(caller_of(scope), Client(self._outlet, self._answer_commands))
+
+    def _answer_commands(self, requests: Sequence[Request]) -> None:
+        """Only a session that enters commands gets answers."""
 
     def _admit(self) -> Caller:
         """Each message is a request of its own, which may have a key of its own."""

@@ -12,15 +12,11 @@ from functools import partial
 from typing import Final
 
 from prometheus_client.core import Metric
-from starlette.applications import Starlette
-from starlette.exceptions import HTTPException
-from starlette.middleware import Middleware
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route
-from starlette.types import ASGIApp, Scope
+from starlette.types import ASGIApp, Receive, Scope, Send
 
-from raftbook.desk.desk import Desk
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.v1.http.accounts import AccountHandlers
 from raftbook.doors.v1.http.cluster import ClusterHandlers
@@ -39,8 +35,8 @@ from raftbook.errors import ProblemError, RaftbookError
 from raftbook.node.service import NodeService
 from raftbook.security.signing import LOG_TIME_HEADER
 from raftbook.server.entrance import Door
-from raftbook.server.formats.problems import problem_of, problem_response
-from raftbook.server.middleware import AnswerHeaders, UnexpectedErrors
+from raftbook.server.formats.problems import problem_of, problem_response, unexpected
+from raftbook.server.middleware import AnswerHeaders
 from raftbook.sharding.desk import ShardDesk
 
 OPEN_PATHS: Final = ("/", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
@@ -61,52 +57,67 @@ def door_of_node(desk: NodeDesk, service: NodeService, *sources: Metrics) -> Doo
     endpoints = [*command_routes(desk), *routes_of(*readers, ClusterHandlers(desk, service), metrics)]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]
-    return door_with(routes, desk, partial(with_node_headers, service))
+    return door_with(routes, partial(with_node_headers, service))
 
 
 def door_of_gateway(desk: ShardDesk, *sources: Metrics) -> Door:
     stream = Stream(desk)
     metrics = MetricsHandlers(*sources, lambda: [stream_connections(stream.connections)])
 
-    def tell_log_time(_: Scope) -> dict[str, str]:
+    def tell_log_time(_: Scope) -> list[tuple[bytes, bytes]]:
         """The latest of all shards, so that no shard takes a command for late that was sent in time."""
-        return {LOG_TIME_HEADER: str(max(upstream.client.log_time_now for upstream in desk.shards.upstreams.values()))}
+        log_time = max(upstream.client.log_time_now for upstream in desk.shards.upstreams.values())
+        return [(LOG_TIME_HEADER.lower().encode(), b"%d" % log_time)]
 
     routes = [*ShardHandlers(desk.shards, desk.limits).routes(), *routes_of(metrics), stream.route]
-    return door_with(routes, desk, lambda app: AnswerHeaders(app, tell_log_time))
+    return door_with(routes, lambda app: AnswerHeaders(app, tell_log_time))
 
 
-def door_with(routes: Sequence[Route], desk: Desk, around: Callable[[ASGIApp], ASGIApp]) -> Door:
+def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Door:
     """A door that answers every error with a problem."""
     for route in routes:
         is_declared = isinstance(route, EndpointRoute)
         assert is_declared or route.path in OPEN_PATHS, f"{route.path}: say who may use it, with @Endpoint(…, role=…)"
-
-    async def no_such_endpoint(request: Request, _: Exception) -> Response:
-        return _routing_problem(routes, request.method, request.url.path)
-
-    app = Starlette(
-        routes=routes,
-        middleware=[Middleware(UnexpectedErrors)],
-        exception_handlers={
-            RaftbookError: _answer_failure,
-            HTTPException: no_such_endpoint,
-            ClientDisconnect: _answer_nobody,
-        },
-    )
-    app.router.redirect_slashes = False
-    app.state.desk = desk
-    return Door(("/",), app, routes, problem_response, around)
+    return Door(("/",), _Router(routes), routes, problem_response, around)
 
 
-async def _answer_failure(_: Request, error: Exception) -> Response:
-    assert isinstance(error, RaftbookError)
-    return problem_response(problem_of(error))
+class _Router:
+    """Calls the handler of the first route that matches. Starlette's application has four more layers."""
+
+    def __init__(self, routes: Sequence[Route]) -> None:
+        self._routes = routes
+        self._by_method: dict[str, list[Route]] = {}
+        for route in routes:
+            for method in route.methods or ():
+                self._by_method.setdefault(method, []).append(route)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope, receive)
+        try:
+            if _find_route(scope, self._by_method.get(scope["method"], ())):
+                response = await scope["route"].endpoint(request)
+            else:
+                _find_route(scope, self._routes)  # For the metrics.
+                response = _routing_problem(self._routes, request.method, request.url.path)
+        except RaftbookError as error:
+            response = problem_response(problem_of(error))
+        except ClientDisconnect:
+            response = Response(
+                status_code=400
+            )  # Its request was not complete. Nothing was done, and nobody reads this.
+        except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
+            response = problem_response(unexpected(error, method=scope["method"], path=scope["path"]))
+        await response(scope, receive, send)
 
 
-async def _answer_nobody(_: Request, __: Exception) -> Response:
-    """The client went away before its request was complete. Nothing was done, and nobody reads this answer."""
-    return Response(status_code=400)
+def _find_route(scope: Scope, routes: Sequence[Route]) -> bool:
+    """Notes the first route whose path matches in the scope, with the parameters in the path."""
+    path = scope["path"]
+    for route in routes:
+        if (match := route.path_regex.match(path)) is not None:
+            scope["route"], scope["path_params"] = route, match.groupdict()
+            return True
+    return False
 
 
 def _routing_problem(routes: Sequence[Route], method: str, path: str) -> Response:

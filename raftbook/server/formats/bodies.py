@@ -4,30 +4,42 @@ from __future__ import annotations
 
 from typing import Final
 
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect
+from starlette.types import Receive, Scope
 
 from raftbook.errors import ProblemError
+from raftbook.server.formats.headers import header_of
 
 _BODY: Final = "raftbook.body"
 """The key of the body in the scope of a request."""
 
 
-async def read_body(request: Request, max_body_bytes: int) -> bytes:
+def has_body(scope: Scope) -> bool:
+    """Whether the head announces one. It may be empty."""
+    return header_of(scope, b"content-length") is not None or header_of(scope, b"transfer-encoding") is not None
+
+
+async def read_body(scope: Scope, receive: Receive, max_body_bytes: int) -> bytes:
     """The whole body. It can be read again. Raises a 413 problem as soon as it is known to be too long."""
-    known: bytes | None = request.scope.get(_BODY)
+    known: bytes | None = scope.get(_BODY)
     if known is not None:
         return known
-    declared = request.headers.get("content-length", "")
+    declared = header_of(scope, b"content-length") or ""
     if declared.isascii() and declared.isdigit() and (len(declared) > 18 or int(declared) > max_body_bytes):
         raise _too_large(max_body_bytes)
     chunks: list[bytes] = []
     size_bytes = 0
-    async for chunk in request.stream():
-        size_bytes += len(chunk)
+    has_more = True
+    while has_more:
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            raise ClientDisconnect
+        chunks.append(message.get("body", b""))
+        size_bytes += len(chunks[-1])
         if size_bytes > max_body_bytes:
             raise _too_large(max_body_bytes)
-        chunks.append(chunk)
-    body = request.scope[_BODY] = b"".join(chunks)
+        has_more = bool(message.get("more_body"))
+    body = scope[_BODY] = b"".join(chunks)
     return body
 
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Final
 
 from starlette.requests import Request
 
 from raftbook.errors import ProblemError
+from raftbook.server.formats.headers import header_of, list_header_of
 
 JSON: Final = "application/json"
 CBOR: Final = "application/cbor"
@@ -20,15 +22,16 @@ _MOST_RANGES: Final = 32
 
 def body_media_type(request: Request) -> str:
     """The media type of the body: JSON or CBOR. Raises a 415 problem for any other."""
-    header = request.headers.get("content-type", "")
+    scope = request.scope
+    header = header_of(scope, b"content-type") or ""
     media_type, _, parameters = header.partition(";")
     media_type = media_type.strip().lower()
     charset = parameters.replace(" ", "").replace('"', "").lower()
     if media_type not in _OF_BODIES or charset not in ("", "charset=utf-8"):
         given = f"not {header[:80]!a}" if header else "but the request has no Content-Type"
         raise _unsupported(f"Content-Type must be {' or '.join(_OF_BODIES)}, {given}")
-    encoding = request.headers.get("content-encoding", "identity").strip().lower()
-    if encoding != "identity":
+    encoding = header_of(scope, b"content-encoding")
+    if encoding is not None and encoding.strip().lower() != "identity":
         raise _unsupported("Content-Encoding must be absent; send the body uncompressed")
     return media_type
 
@@ -39,17 +42,25 @@ def accepted_media_type(request: Request, available: tuple[str, ...]) -> str:
     If it prefers several equally, the type of the request's own body wins, or else the first. The most specific range
     that includes a type gives its weight, and 0 excludes it (RFC 9110, 12.5.1).
     """
-    header = ",".join(request.headers.getlist("accept"))
-    weights = weights_in(header if header.strip() else "*/*")
-    own = request.headers.get("content-type", "").partition(";")[0].strip().lower()
-    best = max(available, key=lambda media_type: (_weight_of(media_type, weights), media_type == own))
-    if _weight_of(best, weights) == 0:
+    header = list_header_of(request.scope, b"accept")
+    best = _preferred(header, header_of(request.scope, b"content-type") or "", available)
+    if best is None:
         detail = (
             f"the answer is available as {' or '.join(available)}, but the request has Accept: "
             f"{header[:80]!a}; accept one of these types"
         )
         raise ProblemError(406, "not_acceptable", detail, members={"available": list(available)})
     return best
+
+
+@lru_cache(maxsize=64)
+def _preferred(accept: str, content_type: str, available: tuple[str, ...]) -> str | None:
+    """Cached, since a client sends the same with each request."""
+    weights = weights_in(accept if accept.strip() else "*/*")
+    own = content_type.partition(";")[0].strip().lower()
+    ranks = [(_weight_of(media_type, weights), media_type == own) for media_type in available]
+    best = max(ranks)
+    return available[ranks.index(best)] if best[0] else None
 
 
 def weights_in(accept: str) -> dict[str, float]:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.binance.common.calls import Call, Counts, Request, Signer
@@ -23,7 +21,10 @@ class Backend:
         self.address_requests_per_s = desk.reads.config.address_requests_per_s
         """Each answer over /ws-api shows it, and the configuration computes it anew each time."""
 
-    async def answer(self, request: Request, given: Mapping[str, str], caller: Caller, signer: Signer | None) -> bytes:
+    def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
+        return Call(self.desk, caller, request.read(given), self.order_counts, signer)
+
+    async def answer(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> bytes:
         """The answer as JSON. Raises BinanceError or RaftbookError."""
-        document = await request.handle(Call(self.desk, caller, request.read(given), self.order_counts, signer))
+        document = await request.handle(self.call(request, given, caller, signer))
         return await self.desk.encoded(caller, document, JSON)

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, NamedTuple, TypeVar
+from functools import lru_cache
+from typing import Any, Final, NamedTuple, TypeVar, final
 
 import msgspec
 
@@ -22,6 +23,7 @@ from raftbook.doors.binance.common.errors import (
     UNREAD,
     BinanceError,
 )
+from raftbook.engine.exchange import Exchange
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
@@ -37,17 +39,20 @@ _LATEST: Final = MAX_INTEGER // 2
 """Later times count as this one, in the year 2116, so that what is added to them still fits 64 bits."""
 
 
-class Signer(NamedTuple):
+@final
+class Signer:
     """Who sent a request. `account` is the one that its key is for."""
 
-    caller: Caller
-    account: str
-    not_after: int | None
-    """In ns. The request is not valid any more after this log time."""
-    order_id: str
-    """The client order id for an order that has none. A copy of the request has the same."""
+    def __init__(self, caller: Caller, account: str, not_after: int | None, order_id: str) -> None:
+        self.caller = caller
+        self.account = account
+        self.not_after = not_after
+        """In ns. The request is not valid any more after this log time."""
+        self.order_id = order_id
+        """The client order id, if the request has an order without one. A copy of the request has the same."""
 
 
+@final
 class Counts:
     """How many requests each address has sent in the present interval, or how many orders each account."""
 
@@ -72,16 +77,20 @@ class Counts:
         return self._counts.get(name, 0)
 
 
-class Call(NamedTuple):
+@final
+class Call:
     """A request with the values of its parameters by name: what was sent, the default, or None."""
 
-    desk: NodeDesk
-    caller: Caller
-    values: Mapping[str, Any]
-    order_counts: Counts
-    """How many orders each account has sent."""
-    signer: Signer | None = None
-    """Who sent it, if the request needs a key."""
+    def __init__(
+        self, desk: NodeDesk, caller: Caller, values: dict[str, Any], order_counts: Counts, signer: Signer | None = None
+    ) -> None:
+        self.desk = desk
+        self.caller = caller
+        self.values = values
+        self.order_counts = order_counts
+        """How many orders each account has sent."""
+        self.signer = signer
+        """Who sent it, if the request needs a key."""
 
     @property
     def reads(self) -> Reads:
@@ -95,7 +104,10 @@ class Call(NamedTuple):
 
     def instrument(self) -> Instrument:
         """That of the parameter `symbol`."""
-        instrument = self.reads.state.exchange.instruments.get(self.values["symbol"])
+        return self.instrument_in(self.reads.state.exchange)
+
+    def instrument_in(self, exchange: Exchange) -> Instrument:
+        instrument = exchange.instruments.get(self.values["symbol"])
         if instrument is None or not is_listed(instrument):
             raise no_such_symbol(self.reads.stale_since)
         return instrument
@@ -123,6 +135,7 @@ class Parameter(NamedTuple):
     is_required: bool = False
 
 
+@final
 class Request:
     """A request, such as `GET /api/v3/depth`. On /ws-api it is called `name`, or is not there if it has none.
 
@@ -142,7 +155,7 @@ class Request:
         self._defaults = {name: parameter.default for name, parameter in parameters.items()}
         self._required = [name for name, parameter in parameters.items() if parameter.is_required]
 
-    def read(self, given: Mapping[str, str]) -> dict[str, Any]:
+    def read(self, given: dict[str, str]) -> dict[str, Any]:
         """The values of all its parameters. Raises BinanceError for what is unknown, missing or malformed."""
         values = self._defaults.copy()
         for name, text in given.items():
@@ -162,10 +175,16 @@ class Request:
 # --- Values -----------------------------------------------------------------------------------------------------------
 
 
+def _text(text: str) -> str:
+    if not text:
+        raise ValueError
+    return text
+
+
 def _texts(text: str) -> list[str]:
     """A JSON array of texts, or one text."""
     if text[:1] != "[":
-        return [TEXT.read(text)]
+        return [_text(text)]
     try:
         return msgspec.json.decode(text, type=list[str])
     except msgspec.MsgspecError as error:
@@ -178,14 +197,15 @@ def whole_number(text: str) -> int:
     return min(int(text), MAX_INTEGER)
 
 
-def _time(text: str) -> int:
+def read_time(text: str) -> int:
     """In ns. Clients send milliseconds or microseconds."""
-    number = whole_number(text)
-    return min(number * (1_000_000 if number < _MOST_MILLISECONDS else 1_000), _LATEST)
+    time = whole_number(text)
+    return min(time * (1_000_000 if time < _MOST_MILLISECONDS else 1_000), _LATEST)
 
 
+@lru_cache(maxsize=4096)
 def number(text: str) -> Number:
-    """An exact number above zero."""
+    """An exact number above zero. Cached, as prices and quantities repeat."""
     found = parse_number(text.encode(), 1) if len(text) <= MAX_NUMBER_CHARACTERS else None
     if isinstance(found, Number):
         return found
@@ -227,12 +247,12 @@ def word_of(values: Mapping[str, _T]) -> Callable[[str], _T]:
     return read
 
 
-TEXT: Final = matching("(?s:.+)")
+TEXT: Final = Parameter(_text)
 TEXTS: Final = Parameter(_texts)
 REQUIRED: Final = TEXT._replace(is_required=True)
 FLAG: Final = Parameter(word_of({"true": True, "false": False}))
 NUMBER: Final = Parameter(whole_number)
 AMOUNT: Final = Parameter(number)
-TIME: Final = Parameter(_time)
+TIME: Final = Parameter(read_time)
 NOT_OFFERED: Final = Parameter(word_of({}))
 """Binance has such a parameter, and raftbook cannot do what it says."""

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from raftbook.errors import RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.problems import problem_of, unexpected
+from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.types import Reason
 
 
@@ -106,6 +107,12 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.ACCOUNT_BLOCKED: Fault(400, -2010, "This action is disabled on this account."),
 }
 """By the `code` of an operating failure, or by the reason for which the exchange refused a command."""
+
+
+def fault_of_refusal(rejection: Rejection) -> Fault:
+    """What Binance calls this refusal of the exchange. One that it does not know keeps raftbook's own words."""
+    reason = rejection.reason
+    return _FAULTS.get(reason) or Fault(409, INTERNAL.code, rejection.detail or reason.replace("_", " "))
 
 
 def fault_of(error: Exception) -> Fault:

@@ -14,7 +14,7 @@ from typing import Final
 
 from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
-from raftbook.doors.binance.common.calls import TIME, Signer, number
+from raftbook.doors.binance.common.calls import Signer, number, read_time
 from raftbook.doors.binance.common.errors import (
     BAD_KEY,
     EARLY,
@@ -28,7 +28,7 @@ from raftbook.doors.binance.common.errors import (
 from raftbook.security.hmac_secrets import is_signed, secret_of
 from raftbook.security.signing import verify_bytes
 from raftbook.vocabulary.records import KeyRecord
-from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN, KEY_ID_PATTERN, Role
+from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIERS, KEY_ID_PATTERN, Role
 
 MOST_AHEAD_NS: Final = 1_000_000_000
 """How far a timestamp may be ahead of the node's clock."""
@@ -48,32 +48,44 @@ class Signatures:
         self._desk = desk
 
     def signer(
-        self, caller: Caller, key: str, signed: bytes, signature: str, given: dict[str, str], role: Role
+        self,
+        caller: Caller,
+        key: str,
+        signed: bytes | None,
+        signature: str,
+        given: dict[str, str],
+        role: Role,
+        now: int,
     ) -> Signer:
         """Checks the key, the time, and that `signature` is that of `signed`; then signs the caller in. About 100 µs.
 
-        Takes `timestamp`, `recvWindow`, `signature` and `apiKey` out of the parameters `given`.
+        Without `signed`, the signature covers the parameters `given`, sorted by name. Takes `timestamp`, `recvWindow`,
+        `signature` and `apiKey` out of them. `now` is the node's `log_time_now`.
         """
         record = self._find(key, role)
         if not signature:
             raise BinanceError(MALFORMED, "signature")
         if "timestamp" not in given:
             raise BinanceError(MALFORMED, "timestamp")
-        not_after = self._take_times(given)
+        needs_id = _has_unnamed_order(given)
+        if signed is None:
+            signed = _sorted_parameters(given) if needs_id or record is not None else b""
+        not_after = self._take_times(given, now)
         # If no keys are required, the signature can be anything, so the parameters must tell two orders apart.
         proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
-        order_id = urlsafe_b64encode(sha256(proof).digest())[:22].decode()
+        order_id = urlsafe_b64encode(sha256(proof).digest())[:22].decode() if needs_id else ""
         return _signed_in(caller, record, key, not_after, order_id)
 
-    def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role) -> Signer:
+    def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role, now: int) -> Signer:
         """As `signer`, for a request without signature on a connection that has logged on with this key."""
         record = self._find(key, role)
-        return _signed_in(caller, record, key, self._take_times(given), secrets.token_urlsafe(16))
+        order_id = secrets.token_urlsafe(16) if _has_unnamed_order(given) else ""
+        return _signed_in(caller, record, key, self._take_times(given, now), order_id)
 
     def _find(self, key: str, role: Role) -> KeyRecord | None:
         """The record of the key. None if no keys are required."""
         if self._desk.keys is None:
-            if IDENTIFIER_PATTERN.fullmatch(key) is None:
+            if not (key.isascii() and IDENTIFIERS.allows(key.encode())):
                 raise BinanceError(BAD_KEY)
             return None
         if KEY_ID_PATTERN.fullmatch(key) is None:
@@ -91,19 +103,18 @@ class Signatures:
             raise BinanceError(REFUSED_KEY)
         return record
 
-    def _take_times(self, given: dict[str, str]) -> int | None:
+    def _take_times(self, given: dict[str, str], now: int) -> int | None:
         """Until when the request is valid. None if it has no timestamp."""
-        for name in ("signature", "apiKey"):
-            given.pop(name, None)
+        given.pop("signature", None)
+        given.pop("apiKey", None)
         window_ns = _read_window(given.pop("recvWindow", None))
         text = given.pop("timestamp", None)
         if text is None:
             return None
         try:
-            timestamp: int = TIME.read(text)
+            timestamp = read_time(text)
         except ValueError:
             raise BinanceError(MALFORMED, "timestamp") from None
-        now = self._desk.reads.log_time_now
         if timestamp > now + MOST_AHEAD_NS:
             raise BinanceError(EARLY)
         if timestamp + window_ns < now:
@@ -122,6 +133,14 @@ class Signatures:
         if not verify_bytes(record.public_key, raw, signed):
             raise BinanceError(WRONG_SIGNATURE)
         return raw
+
+
+def _has_unnamed_order(given: dict[str, str]) -> bool:
+    return "side" in given and "newClientOrderId" not in given
+
+
+def _sorted_parameters(given: dict[str, str]) -> bytes:
+    return "&".join([f"{name}={given[name]}" for name in sorted(given) if name != "signature"]).encode()
 
 
 def _signed_in(caller: Caller, record: KeyRecord | None, key: str, not_after: int | None, order_id: str) -> Signer:

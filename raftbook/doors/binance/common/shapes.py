@@ -12,6 +12,7 @@ from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import average_price, number_text
 from raftbook.market_data.candles import Candle, Interval
+from raftbook.vocabulary.codes import CANCELED, FILLED, OPEN, UNTRIGGERED
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import Instrument
@@ -49,6 +50,7 @@ ORDER_TYPES: Final[Mapping[OrderType, str]] = {
     OrderType.STOP: "STOP_LOSS",
     OrderType.STOP_LIMIT: "STOP_LOSS_LIMIT",
 }
+POST_ONLY: Final = "LIMIT_MAKER"
 TIMES_IN_FORCE: Final[Mapping[TimeInForce, str]] = {
     TimeInForce.GTC: "GTC",
     TimeInForce.IOC: "IOC",
@@ -185,22 +187,26 @@ def _filters(instrument: Instrument) -> list[Json]:
 
 
 def order_type(order: OrderState) -> str:
-    return "LIMIT_MAKER" if order.post_only else ORDER_TYPES[order.order_type]
+    return POST_ONLY if order.post_only else ORDER_TYPES[order.order_type]
 
 
 def order_status(order: OrderState, reason: str | None) -> str:
     """`reason` is why the order was canceled, if it was."""
-    if order.status in (OrderStatus.OPEN, OrderStatus.UNTRIGGERED):
-        return "PARTIALLY_FILLED" if order.filled_quantity else "NEW"
-    if order.status is OrderStatus.FILLED:
+    return status_word(order.status, order.filled_quantity, reason)
+
+
+def status_word(status: int, filled_quantity: int, reason: str | None) -> str:
+    if status in (OPEN, UNTRIGGERED):
+        return "PARTIALLY_FILLED" if filled_quantity else "NEW"
+    if status == FILLED:
         return "FILLED"
     if reason == Reason.SELF_TRADE:
         return "EXPIRED_IN_MATCH"
-    return "CANCELED" if reason in _CANCELED_BY_OWNER and order.status is OrderStatus.CANCELED else "EXPIRED"
+    return "CANCELED" if reason in _CANCELED_BY_OWNER and status == CANCELED else "EXPIRED"
 
 
 def order_to_json(order: OrderState, reason: str | None, instrument: Instrument) -> Json:
-    """What all answers about an order have in common."""
+    """What all answers about an order have in common. order_text.py writes the same for new and canceled orders."""
     quantities = instrument.quantity_decimals
     return {
         "symbol": order.symbol,

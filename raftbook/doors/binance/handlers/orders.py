@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final, NamedTuple, final
+
+from msgspec import Raw
 
 from raftbook.desk.order_pasts import known_orders
 from raftbook.doors.binance.common import shapes
@@ -17,16 +20,21 @@ from raftbook.doors.binance.common.errors import (
     NOT_REQUIRED,
     REPLACED_PARTLY,
     BinanceError,
+    Fault,
     fault_of,
+    fault_of_refusal,
 )
+from raftbook.doors.binance.common.order_text import acknowledged_text, canceled_text, placed_text
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.handlers.account import fees_of, fills, find_order, is_named
-from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import OutcomeUnknownError, RaftbookError
 from raftbook.json_format import Json, decimal_text
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewOrder, ReplaceOrder
+from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.events import OrderEvent, OrderState, Rejection, Trade
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Number, OrderType, TimeInForce
 
@@ -50,11 +58,77 @@ KINDS: Final[Mapping[str, Kind]] = {
     "STOP_LOSS": Kind(OrderType.STOP, frozenset({"quantity", "stopPrice"}), may_be_iceberg=False),
     "STOP_LOSS_LIMIT": Kind(OrderType.STOP_LIMIT, frozenset({"timeInForce", "quantity", "price", "stopPrice"})),
 }
+_SPENDING: Final = frozenset({"quoteOrderQty"})
+_CancelOrder: Final = CancelOrder
+_Raw: Final = Raw
 
 
-async def place(call: Call) -> Json:
-    instrument = call.instrument()
-    return await _place(call, _new_order(call), instrument)
+@final
+class Submission:
+    """A new order or a cancel that was read and checked. `name` is the client's id for a cancel."""
+
+    def __init__(self, call: Call, command: NewOrder | CancelOrder, instrument: Instrument, name: str | None) -> None:
+        self.call = call
+        self.command = command
+        self._instrument = instrument
+        self._name = name
+
+    async def carry_out(self) -> Raw:
+        execution = await execute(self.call, self.command)
+        return _Raw(self.answer(execution) or await self.answer_to_copy(execution))
+
+    def answer(self, execution: Execution) -> bytes | None:
+        """The JSON if the exchange has accepted it. None for a copy of an earlier order, which needs the history."""
+        instrument, time = self._instrument, execution.timestamp
+        if type(self.command) is _CancelOrder:
+            return canceled_text(execution.order_bytes(), self._name, time, instrument)
+        if self._answer_type == "ACK":
+            return acknowledged_text(execution.order_bytes(), time, instrument)
+        if execution.event_count == 1:  # Most orders only rest. Their event need not be decoded.
+            return None if execution.is_duplicate_order else self._placed(execution, None, time, [])
+        order = _order_of(execution)
+        order_id: int = order.order_id
+        trades = [
+            shapes.fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id)
+            for event in execution.events
+            if isinstance(event, Trade) and order_id in (event.maker_order_id, event.taker_order_id)
+        ]
+        return self._placed(execution, _reason_of_end(execution, order), time, trades)
+
+    async def answer_to_copy(self, execution: Execution) -> bytes:
+        """It has the order as it stands."""
+        order = _order_of(execution)
+        (known,) = await known_orders(self.call.reads, [order])
+        return self._placed(execution, known.reason, known.accepted_at, await fills(self.call, order, self._instrument))
+
+    @property
+    def _answer_type(self) -> str:
+        values = self.call.values
+        kind: Kind = values["type"]
+        given: str | None = values["newOrderRespType"]
+        return given or kind.answer
+
+    def _placed(self, execution: Execution, reason: str | None, time: int, trades: list[Json]) -> bytes:
+        shown = trades if self._answer_type == "FULL" else None
+        return placed_text(execution.order_bytes(), reason, time, shown, self._instrument)
+
+
+def read_order(call: Call, exchange: Exchange) -> Submission:
+    instrument = call.instrument_in(exchange)
+    return _placing(call, _new_order(call), instrument)
+
+
+def read_cancel(call: Call, exchange: Exchange) -> Submission:
+    values = call.values
+    order_id, client_order_id = values["orderId"], values["origClientOrderId"]
+    if order_id is None and client_order_id is None:
+        raise BinanceError(MALFORMED, "orderId")
+    instrument = call.instrument_in(exchange)
+    return _canceling(call, exchange, order_id, client_order_id, values["newClientOrderId"], instrument)
+
+
+async def place(call: Call) -> Raw:
+    return await read_order(call, call.reads.state.exchange).carry_out()
 
 
 async def test(call: Call) -> Json:
@@ -66,12 +140,8 @@ async def test(call: Call) -> Json:
     return {}
 
 
-async def cancel(call: Call) -> Json:
-    values = call.values
-    order_id, client_order_id = values["orderId"], values["origClientOrderId"]
-    if order_id is None and client_order_id is None:
-        raise BinanceError(MALFORMED, "orderId")
-    return await _cancel(call, order_id, client_order_id, values["newClientOrderId"], call.instrument())
+async def cancel(call: Call) -> Raw:
+    return await read_cancel(call, call.reads.state.exchange).carry_out()
 
 
 async def cancel_all(call: Call) -> Items:
@@ -80,7 +150,7 @@ async def cancel_all(call: Call) -> Items:
     orders = [event.order for event in execution.events if isinstance(event, OrderEvent)]
     if not orders:
         raise BinanceError(NOT_CANCELED)
-    return Items(orders, lambda order: _canceled(order, None, execution.timestamp, instrument))
+    return Items(orders, partial(_canceled, execution.timestamp, instrument))
 
 
 async def cancel_replace(call: Call) -> Json:
@@ -90,10 +160,20 @@ async def cancel_replace(call: Call) -> Json:
     if order_id is None and client_order_id is None:
         raise BinanceError(MALFORMED, "cancelOrderId")
     command = _new_order(call)
-    canceled = await _tried(_cancel(call, order_id, client_order_id, values["cancelNewClientOrderId"], instrument))
+    canceled = await _tried(
+        partial(
+            _canceling,
+            call,
+            call.reads.state.exchange,
+            order_id,
+            client_order_id,
+            values["cancelNewClientOrderId"],
+            instrument,
+        )
+    )
     placed = _Tried("NOT_ATTEMPTED", None)
     if canceled.result == _DONE or values["cancelReplaceMode"] == "ALLOW_FAILURE":
-        placed = await _tried(_place(call, command, instrument))
+        placed = await _tried(partial(_placing, call, command, instrument))
     document: Json = {
         "cancelResult": canceled.result,
         "newOrderResult": placed.result,
@@ -110,15 +190,15 @@ class _Tried(NamedTuple):
     """What became of a part of a request."""
 
     result: str
-    answer: Json | None
+    answer: Json | Raw | None
 
 
 _DONE: Final = "SUCCESS"
 
 
-async def _tried(answer: Awaitable[Json]) -> _Tried:
+async def _tried(read: Callable[[], Submission]) -> _Tried:
     try:
-        return _Tried(_DONE, await answer)
+        return _Tried(_DONE, await read().carry_out())
     except (BinanceError, RaftbookError) as error:
         return _Tried("FAILURE", fault_of(error).to_json())
 
@@ -155,110 +235,97 @@ async def amend(call: Call) -> Json:
 async def execute(call: Call, command: NewOrder | CancelOrder | CancelAll | ReplaceOrder) -> Execution:
     """Submits a command of the signer. Raises for what the exchange refuses."""
     (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
+    execution = execution_of(report)
+    if not execution.accepted:
+        raise BinanceError(refusal_in(execution))
+    return execution
+
+
+def execution_of(report: Report) -> Execution:
     execution = report.execution
     if execution is None:
         raise OutcomeUnknownError("the command was not executed in time, but it still may be")
-    if not execution.accepted:
-        rejection = execution.events[-1]
-        assert isinstance(rejection, Rejection), "a refused command ends in a refusal"
-        raise ProblemError(409, rejection.reason, rejection.detail or rejection.reason.replace("_", " "))
     return execution
+
+
+def refusal_in(execution: Execution) -> Fault:
+    rejection = execution.events[-1]
+    assert isinstance(rejection, Rejection), "a refused command ends in a refusal"
+    return fault_of_refusal(rejection)
 
 
 def _new_order(call: Call) -> NewOrder:
     values, signer = call.values, call.known_signer
     kind: Kind = values["type"]
     spend = values["quoteOrderQty"]
-    needs = kind.needs if spend is None or kind.order_type is not OrderType.MARKET else {"quoteOrderQty"}
+    needs = kind.needs if spend is None or kind.order_type is not OrderType.MARKET else _SPENDING
     for name in TERMS:
         if values[name] is None:
             if name in needs:
                 raise BinanceError(MALFORMED, name)
         elif name not in needs and not (name == "icebergQty" and kind.may_be_iceberg):
             raise BinanceError(NOT_REQUIRED, name)
-    return NewOrder(
-        symbol=values["symbol"],
-        account=signer.account,
-        client_order_id=values["newClientOrderId"] or signer.order_id,
-        side=values["side"],
-        order_type=kind.order_type,
-        time_in_force=values["timeInForce"] or TimeInForce.GTC,
-        price=values["price"],
-        quantity=values["quantity"] or Number(0, 0),
-        post_only=kind.is_post_only,
-        not_after=signer.not_after,
-        stop_price=values["stopPrice"],
-        display_quantity=values["icebergQty"],
-        self_trade_prevention=values["selfTradePreventionMode"],
-        spend=spend,
+    return NewOrder(  # Keywords would take twice as long.
+        values["symbol"],
+        signer.account,
+        values["newClientOrderId"] or signer.order_id,
+        values["side"],
+        kind.order_type,
+        values["timeInForce"] or TimeInForce.GTC,
+        values["price"],
+        values["quantity"] or Number(0, 0),
+        kind.is_post_only,
+        signer.not_after,
+        values["stopPrice"],
+        values["icebergQty"],
+        None,
+        values["selfTradePreventionMode"],
+        spend,
     )
 
 
-async def _place(call: Call, command: NewOrder, instrument: Instrument) -> Json:
+def _placing(call: Call, command: NewOrder, instrument: Instrument) -> Submission:
     call.order_counts.add(command.account)
-    return await _placed(call, await execute(call, command), instrument)
+    return Submission(call, command, instrument, None)
 
 
-async def _cancel(
-    call: Call, order_id: int | None, client_order_id: str | None, name: str | None, instrument: Instrument
-) -> Json:
-    """Cancels an order that has both ids, if both are given. `name` is that of the cancel."""
-    signer, exchange = call.known_signer, call.reads.state.exchange
+def _canceling(
+    call: Call,
+    exchange: Exchange,
+    order_id: int | None,
+    client_order_id: str | None,
+    name: str | None,
+    instrument: Instrument,
+) -> Submission:
+    """The cancel of an order that has both ids, if both are given. `name` is that of the cancel."""
+    signer = call.known_signer
+    # If this node does not know the order yet, the exchange decides.
     if order_id is None:
-        known = exchange.order_by_client_id(signer.account, client_order_id or "")
+        account, named = signer.account, client_order_id or ""
+        found = exchange.registry.find(account, named) or exchange.order_by_client_id(
+            account, named
+        )  # The first is quick.
+        is_another = found is not None and found.symbol != instrument.symbol
     else:
         known = exchange.order(order_id)
-    # If this node does not know the order yet, the exchange decides.
-    if known is not None and not is_named(known, instrument.symbol, signer.account, client_order_id):
+        is_another = known is not None and not is_named(known, instrument.symbol, signer.account, client_order_id)
+    if is_another:
         raise BinanceError(NOT_CANCELED)
     only_name = client_order_id if order_id is None else None
-    execution = await execute(call, CancelOrder(signer.account, order_id, only_name, signer.not_after))
-    assert execution.order is not None, "an order was canceled"
-    return _canceled(execution.order, name, execution.timestamp, instrument)
+    return Submission(call, CancelOrder(signer.account, order_id, only_name, signer.not_after), instrument, name)
 
 
 # --- Answers ----------------------------------------------------------------------------------------------------------
 
 
-async def _placed(call: Call, execution: Execution, instrument: Instrument) -> Json:
+def _order_of(execution: Execution) -> OrderState:
     order = execution.order
-    assert order is not None, "a new order is accepted"
-    answer = call.values["newOrderRespType"] or call.values["type"].answer
-    time = execution.timestamp // MILLISECOND_NS
-    if answer == "ACK":
-        return {
-            "symbol": order.symbol,
-            "orderId": order.order_id,
-            "orderListId": -1,
-            "clientOrderId": order.client_order_id,
-            "transactTime": time,
-        }
-    last = execution.events[-1]
-    if isinstance(last, OrderEvent) and last.duplicate:
-        # A copy of an earlier request: the answer has the order as it stands.
-        (known,) = await known_orders(call.reads, [order])
-        reason, time = known.reason, known.accepted_at // MILLISECOND_NS
-        trades = await fills(call, order, instrument)
-    else:
-        reason = _reason_of_end(execution, order)
-        trades = [
-            shapes.fill_to_json(event, instrument, is_maker=event.maker_order_id == order.order_id)
-            for event in execution.events
-            if isinstance(event, Trade) and order.order_id in (event.maker_order_id, event.taker_order_id)
-        ]
-    document = {**shapes.order_to_json(order, reason, instrument), "transactTime": time, "workingTime": time}
-    if answer == "FULL":
-        document["fills"] = trades
-    return document
+    assert order is not None, "an order was entered or canceled"
+    return order
 
 
-def _canceled(order: OrderState, name: str | None, time: int, instrument: Instrument) -> Json:
-    return {
-        **shapes.order_to_json(order, None, instrument),
-        "clientOrderId": name or order.client_order_id,
-        "origClientOrderId": order.client_order_id,
-        "transactTime": time // MILLISECOND_NS,
-    }
+def _canceled(time: int, instrument: Instrument, order: OrderState) -> Raw:
+    return _Raw(canceled_text(encode_plain(order), None, time, instrument))
 
 
 def _reason_of_end(execution: Execution, order: OrderState) -> str | None:

@@ -15,9 +15,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from raftbook.desk.desk import Desk
 from raftbook.desk.node_desk import NodeDesk
-from raftbook.doors.callers import caller_of, keep_caller
+from raftbook.doors.callers import caller_of, desk_of, keep_caller
 from raftbook.doors.v1.http import problem_codes
 from raftbook.doors.v1.http.problem_codes import Codes
 from raftbook.doors.v1.reading.body import has_no_fields
@@ -26,6 +25,7 @@ from raftbook.doors.v1.reading.query import PATH_PARAMETERS, READ_PARAMETERS, Pa
 from raftbook.errors import ProblemError
 from raftbook.security.authentication import token_of, unauthenticated
 from raftbook.security.join_tokens import PREFIX as JOIN_PREFIX
+from raftbook.server.formats.bodies import has_body
 from raftbook.server.formats.media_types import CBOR, JSON, accepted_media_type
 from raftbook.server.formats.problems import LOG_INDEX_HEADER, malformed
 from raftbook.vocabulary.types import Role
@@ -104,7 +104,6 @@ class EndpointRoute(Route):
         async def answer(request: Request) -> Response:
             await _let_in(request, declared)
             media_type = accepted_media_type(request, declared.media_types)
-            request.scope["route"] = self  # Only later versions of Starlette do this.
             if declared.method == "GET":
                 await _check_no_body(request)
             result = await handler(request, Query(request, known))
@@ -112,7 +111,7 @@ class EndpointRoute(Route):
                 return result
             if isinstance(result, Answer):
                 return await _response(request, result, media_type)
-            async with _desk_of(request).reading(caller_of(request.scope), result.size):
+            async with desk_of(request.scope).reading(caller_of(request.scope), result.size):
                 return await _response(request, await result.read(), media_type)
 
         super().__init__(declared.path, answer, methods=[declared.method])
@@ -123,7 +122,7 @@ class EndpointRoute(Route):
 
 async def _let_in(request: Request, declared: Endpoint) -> None:
     """Signs the caller in and checks its role, if the endpoint needs a key. The handler checks the accounts."""
-    desk = _desk_of(request)
+    desk = desk_of(request.scope)
     if desk.keys is None or declared.role is None:
         return
     caller, token = caller_of(request.scope), token_of(request.headers)
@@ -143,7 +142,7 @@ async def _let_in(request: Request, declared: Endpoint) -> None:
 
 async def _check_no_body(request: Request) -> None:
     """A filter in the body of a read would be ignored, so such a request is refused."""
-    if "content-length" in request.headers or "transfer-encoding" in request.headers:
+    if has_body(request.scope):
         with suppress(ProblemError):  # It is too long to be empty.
             if await has_no_fields(request, _LONGEST_EMPTY_BODY):
                 return
@@ -154,13 +153,8 @@ async def _response(request: Request, answer: Answer, media_type: str) -> Respon
     headers = {"Vary": "Accept", **answer.headers}
     if answer.log_index is not None:
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
-    body = await _desk_of(request).encoded(caller_of(request.scope), answer.document, media_type)
+    body = await desk_of(request.scope).encoded(caller_of(request.scope), answer.document, media_type)
     return Response(body, status_code=answer.status, media_type=media_type, headers=headers)
-
-
-def _desk_of(request: Request) -> Desk:
-    desk: Desk = request.app.state.desk
-    return desk
 
 
 class Handlers:

@@ -5,14 +5,22 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import quote
 
-from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Scope
 
 from raftbook.errors import NotReadyError, ProblemError
 from raftbook.node.service import NodeService
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
+from raftbook.server.formats.headers import header_of
 from raftbook.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.server.middleware import AnswerHeaders, Checked
+
+_NODE: Final = NODE_HEADER.lower().encode()
+_CLUSTER: Final = CLUSTER_HEADER.lower().encode()
+_CLUSTER_ID: Final = CLUSTER_ID_HEADER.lower().encode()
+_LOG_TIME: Final = LOG_TIME_HEADER.lower().encode()
+_STALE: Final = STALE_HEADER.lower().encode()
+_IS_FOR_THIS_CLUSTER: Final = "raftbook.is_for_this_cluster"
+"""A key in the scope of a request."""
 
 _ABOUT_THE_NODE: Final = ("/healthz", "/readyz", "/v1/node")
 _MARKET_PATHS: Final = (
@@ -34,34 +42,33 @@ _MARKET_PATHS: Final = (
 def with_node_headers(service: NodeService, app: ASGIApp) -> ASGIApp:
     cluster = quote(service.config.cluster.name)
 
-    def name_node(_: Scope) -> dict[str, str]:
-        """The node and its start, which clients include in signatures, and the cluster."""
-        headers = {NODE_HEADER: service.origin, CLUSTER_HEADER: cluster}
+    def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
+        """The node and its start, which clients include in signatures, and the cluster. Its own clients learn more."""
+        headers = []
+        if _IS_FOR_THIS_CLUSTER in scope:
+            headers.append((_LOG_TIME, b"%d" % service.log_time_now))
+            is_market_read = scope["method"] != "POST" and scope["path"].startswith(_MARKET_PATHS)
+            if is_market_read and (since := service.stale_since) is not None:
+                headers.append((_STALE, b"%d" % since))
+        headers += (_NODE, service.origin.encode()), (_CLUSTER, cluster.encode())
         if (cluster_id := service.cluster_id) is not None:
-            headers[CLUSTER_ID_HEADER] = cluster_id
-        return headers
-
-    def tell_state(scope: Scope) -> dict[str, str]:
-        headers = {LOG_TIME_HEADER: str(service.log_time_now)}
-        is_market_read = scope["method"] != "POST" and scope["path"].startswith(_MARKET_PATHS)
-        if is_market_read and (since := service.stale_since) is not None:
-            headers[STALE_HEADER] = str(since)
+            headers.append((_CLUSTER_ID, cluster_id.encode()))
         return headers
 
     def check_cluster(scope: Scope) -> None:
         """A client may try an old address again, where another cluster runs now."""
-        headers = Headers(scope=scope)
-        expected = headers.get(CLUSTER_HEADER)
+        expected = header_of(scope, _CLUSTER)
         if expected not in (None, cluster):
             detail = (
                 f"this node belongs to cluster {cluster}, and the request is for cluster {expected}; nothing was done; "
                 "check the address"
             )
             raise ProblemError(421, "wrong_cluster", detail)
-        if (expected_id := headers.get(CLUSTER_ID_HEADER)) is not None:
+        if (expected_id := header_of(scope, _CLUSTER_ID)) is not None:
             _check_cluster_id(service, expected_id, scope["path"])
+        scope[_IS_FOR_THIS_CLUSTER] = True
 
-    return AnswerHeaders(Checked(AnswerHeaders(app, tell_state), check_cluster), name_node)
+    return AnswerHeaders(Checked(app, check_cluster), tell_of_node)
 
 
 def _check_cluster_id(service: NodeService, expected_id: str, path: str) -> None:

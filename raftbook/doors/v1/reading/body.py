@@ -17,7 +17,7 @@ from raftbook.config.cluster import LimitsConfig
 from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.desk.request import random_client_order_id
-from raftbook.doors.callers import caller_of
+from raftbook.doors.callers import caller_of, desk_of
 from raftbook.doors.v1.reading.query import Query
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import (
@@ -81,12 +81,12 @@ async def read_array(
     Raises an error if the body is not an array, or has too many elements.
     """
     is_cbor = body_media_type(request) == CBOR
-    body = await read_body(request, limits.max_body_bytes)
+    body = await read_body(request.scope, request.receive, limits.max_body_bytes)
     most = limits.max_commands_per_request
     found: list[_ReadT | InvalidCommandError] = []
     for element in elements_from_cbor(body, most) if is_cbor else _elements_from_json(body, most):
         if found and len(found) % PART == 0:
-            await request.app.state.desk.slices.turn()
+            await desk_of(request.scope).slices.turn()
         try:
             found.append(read(json_from_cbor(element) if is_cbor else element))
         except InvalidCommandError as error:
@@ -110,7 +110,7 @@ async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
     if request.method == "DELETE" and await has_no_fields(request, limits.max_body_bytes):
         return b"{}"
     is_cbor = body_media_type(request) == CBOR
-    body = await read_body(request, limits.max_body_bytes)
+    body = await read_body(request.scope, request.receive, limits.max_body_bytes)
     if is_cbor:
         return json_from_cbor(fields_from_cbor(body))
     # Entering and replacing orders must be fast, and this check reads the body again.
@@ -122,7 +122,7 @@ async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
 
 async def has_no_fields(request: Request, max_body_bytes: int) -> bool:
     """Whether the body is missing or says nothing. Some libraries send `{}` with every request, and PHP sends `[]`."""
-    body = await read_body(request, max_body_bytes)
+    body = await read_body(request.scope, request.receive, max_body_bytes)
     return b"".join(body.split()) in _EMPTY_BODIES
 
 

@@ -25,7 +25,8 @@ async def key_in_headers(keys: Keys, request: Request, max_body_bytes: int) -> K
     if claim is None:
         return None
     verify = keys.of_claim(claim)
-    return verify(request.method, _target_of(request.scope), await read_body(request, max_body_bytes))
+    body = await read_body(request.scope, request.receive, max_body_bytes)
+    return verify(request.method, _target_of(request.scope), body)
 
 
 def key_in_fields(keys: Keys, fields: Mapping[str, Any]) -> KeyRecord:

@@ -218,7 +218,7 @@ class Query:
 
     def __init__(self, request: Request, known: Mapping[str, Parameter]) -> None:
         self.given: dict[str, str] = dict(request.path_params)
-        for name, text in request.query_params.multi_items():
+        for name, text in request.query_params.multi_items() if request.scope["query_string"] else ():
             if name in self.given:
                 malformed(name[:64], "given more than once; give it once")
             self.given[name] = text

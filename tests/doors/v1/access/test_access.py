@@ -9,7 +9,6 @@ import pytest
 from starlette.responses import Response
 from starlette.routing import Route
 
-from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.v1.door import door_with
 from raftbook.errors import ProblemError
 from raftbook.process.node_app import NodeApp
@@ -31,7 +30,6 @@ from tests.support.keyed_venue import (
     BOTH,
     READER,
     assert_refused,
-    config_with_keys,
 )
 from tests.support.memory_node import ORIGIN, MemoryNode
 from tests.support.sample_orders import order
@@ -151,9 +149,8 @@ async def test_a_route_of_which_nobody_has_said_who_may_use_it_stops_the_node():
     async def endpoint(_):
         return Response()
 
-    desk = NodeDesk(MemoryNode(config_with_keys()))
     with pytest.raises(AssertionError, match="/v1/secrets: say who may use it"):
-        door_with([Route("/v1/secrets", endpoint)], desk, lambda app: app)
+        door_with([Route("/v1/secrets", endpoint)], lambda app: app)
 
 
 async def test_a_caller_that_has_not_signed_in_may_do_nothing_even_if_a_door_forgets_to_ask(venue):
