@@ -17,8 +17,16 @@ from raftbook.simulation.workload import OrderFlow
 from raftbook.trial.local_cluster import free_ports
 from raftbook.vocabulary import encode_command
 from raftbook_bench.load import Load, Result, run_load
-from raftbook_bench.measurement import SEED, Bench, BenchmarkFailedError, Measurement, milliseconds, percentiles
-from raftbook_bench.processes import DEADLINE_S, Node, in_process, nodes_of, started, three_nodes
+from raftbook_bench.measurement import (
+    SEED,
+    Bench,
+    BenchmarkFailedError,
+    Measurement,
+    milliseconds,
+    percentiles,
+    resting_orders,
+)
+from raftbook_bench.processes import DEADLINE_S, Node, fill, in_process, nodes_of, started, three_nodes
 from raftbook_bench.stock_node import run_node
 
 PLACES: Final = ("the leader", "a follower", "all nodes", "observers")
@@ -35,6 +43,8 @@ LOADS: Final = {
     "batches of 100": Load("http", 12, 12, 100),
     "batches of 1,000": Load("http", 6, 6, 1_000),
 }
+LARGE_BOOK: Final = "512 outstanding with 50,000 resting orders"
+RESTING_ORDERS: Final = 50_000
 STOCK_SETTINGS: Final[dict[str, dict[str, Any]]] = {
     "at once": {"appendEntriesUseBatch": False},
     "every 5 ms": {"appendEntriesUseBatch": True, "appendEntriesPeriod": 0.005},
@@ -59,8 +69,12 @@ class Scenario(NamedTuple):
 
     @property
     def name(self) -> str:
-        names = {"raftbook": f"{self.kind} at {self.place}", "etcd": f"etcd, {self.kind}"}
+        names = {"raftbook": f"{self.kind} at {self.place}{self.suffix}", "etcd": f"etcd, {self.kind}"}
         return names.get(self.system, f"stock {self.place}, {self.kind}")
+
+    @property
+    def suffix(self) -> str:
+        return ", binary" if self.load.is_binary else ""
 
     @property
     def group(self) -> str:
@@ -72,6 +86,11 @@ def choose_scenarios(against: Sequence[str], words: Sequence[str], rates: Sequen
     loads = {f"{rate:,} orders/s": Load("websocket", STREAMS, rate=rate) for rate in rates} or LOADS
     every = [Scenario("raftbook", place, kind, load) for place in PLACES for kind, load in loads.items()]
     every = [one for one in every if one.place == "the leader" or "HTTP" not in one.kind]
+    if not rates:
+        every += [one._replace(load=_in_binary(one.load)) for one in every if "HTTP" not in one.kind]
+        every.sort(key=lambda one: PLACES.index(one.place))
+        after_leader = sum(one.place == "the leader" for one in every)
+        every.insert(after_leader, Scenario("raftbook", "the leader", LARGE_BOOK, LOADS["512 outstanding"]))
     for word in words:
         if not any(word.lower() in one.name.lower() for one in every):
             raise ConfigError(f"--scenario {word} matches none of: {'; '.join(one.name for one in every)}")
@@ -86,6 +105,10 @@ def choose_scenarios(against: Sequence[str], words: Sequence[str], rates: Sequen
     if "etcd" in against and shutil.which("etcd") is None:
         raise BenchmarkFailedError("etcd is not installed; on Debian, run: apt-get install etcd-server")
     return chosen
+
+
+def _in_binary(load: Load) -> Load:
+    return load._replace(protocol="websocket", is_binary=True)
 
 
 async def measure_cluster(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
@@ -104,8 +127,8 @@ async def measure_cluster(bench: Bench, scenarios: Sequence[Scenario], folder: P
                     if load.rate
                     else f"requests open at a time: {load.outstanding}, orders in each: {load.batch:,}"
                 )
-                figures = _figures(result)
-                measured.append(Measurement(one.name, f"{how}; {sent}", figures, one.group, one.kind, result.times_s))
+                figures, kind = _figures(result), one.kind + one.suffix
+                measured.append(Measurement(one.name, f"{how}; {sent}", figures, one.group, kind, result.times_s))
     return measured
 
 
@@ -118,7 +141,8 @@ def _figures(result: Result) -> dict[str, float]:
         "leader": leader["cpu_s"],
         "follower": max(follower["cpu_s"] for follower in followers),
         **({"observer": max(observer["cpu_s"] for observer in observers)} if observers else {}),
-        "all_nodes": sum(node["cpu_s"] for node in result.usage),
+        **({"history": max(node["history_cpu_s"] for node in result.usage)} if "history_cpu_s" in leader else {}),
+        "all_nodes": sum(node["cpu_s"] + node.get("history_cpu_s", 0) for node in result.usage),
     }
     figures = {"orders_per_s": round(result.commands / elapsed_s), **percentiles(result.times_s)}
     figures["refused_percent"] = round(100 * result.refused / orders, 1)
@@ -169,6 +193,9 @@ async def _raftbook(bench: Bench, folder: Path, scenarios: Sequence[Scenario]) -
                 "observers": nodes[VOTERS:],
             }[scenario.place]
             symbol = symbols[scenarios.index(scenario)]
+            if scenario.kind == LARGE_BOOK:
+                orders = islice(resting_orders(), RESTING_ORDERS)
+                await fill(f"http://{nodes[0].address}", (order._replace(symbol=symbol) for order in orders))
             return await run_load(bench, scenario.load, [(node.address, symbol) for node in entered], nodes)
 
         yield run

@@ -25,13 +25,16 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from raftbook.binary_format import ERROR, INSTRUMENT, REJECTED, SUBPROTOCOL
+from raftbook.binary_format.requests import encode_request, messages_of
 from raftbook.client.arguments import as_document
 from raftbook.engine import CancelOrder, Command, NewOrder, ReplaceOrder
 from raftbook.offline.node_folder import where_zeros_begin
+from raftbook.server.client_frames import frame_bytes
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
 from raftbook_bench.measurement import SEED, Bench, BenchmarkFailedError, resting_orders
-from raftbook_bench.processes import DEADLINE_S, Node, cpu_seconds, in_process
+from raftbook_bench.processes import DEADLINE_S, Node, cpu_seconds, history_cpu_seconds, in_process
 
 PREFIX: Final = b"00000000-0000-0000-0000-"
 """Of all client order ids, which are as long as UUIDs."""
@@ -41,6 +44,8 @@ NOW: Final = b"0" * 13
 """In requests of Binance's clients: when they are sent, in ms."""
 BINANCE_REFUSALS: Final = (b"-2010", b"-2011")
 """The exchange has refused an order or a cancel."""
+_TEXT, _BINARY = 0x81, 0x82
+"""The first byte of a WebSocket frame."""
 METRICS: Final = re.compile(r"^raftbook_((?:log_sync_seconds|entry_submissions)_(?:count|sum)) (\S+)", re.MULTILINE)
 
 
@@ -48,6 +53,7 @@ class Load(NamedTuple):
     """`outstanding` requests of `batch` orders are open, or `rate` orders a second are due.
 
     Resting orders never trade. With `is_binance`, orders are sent as Binance's clients do. These have no replaces.
+    With `is_binary`, a WebSocket has binary order entry, and takes batches too.
     """
 
     protocol: Literal["websocket", "http", "grpc"]
@@ -58,6 +64,7 @@ class Load(NamedTuple):
     is_resting: bool = False
     is_binance: bool = False
     has_replaces: bool = True
+    is_binary: bool = False
 
 
 @dataclass
@@ -111,7 +118,10 @@ class Connection(asyncio.Protocol):
         for moment, (number, request) in zip(due, self._requests, strict=False):
             self.sent_at[number] = moment
             sent.append(request)
-        self.transport.write(b"".join(sent))
+        self.transport.write(self.joined(sent))
+
+    def joined(self, requests: list[bytes]) -> bytes:
+        return b"".join(requests)
 
     def data_received(self, data: bytes) -> None:
         self.rest += data
@@ -156,6 +166,57 @@ class WebSocket(Connection):
                 self.generator.reported(int(log_index))
             yield int(number), self.refused[status]
         del self.rest[:end]
+
+
+class _Answer(msgspec.Struct, array_like=True, gc=False):
+    """How every binary answer begins. An instrument has its symbol in place of the id."""
+
+    kind: int
+    request_id: int | str | None
+    problem: msgspec.Raw
+
+
+class BinaryWebSocket(Connection):
+    """Orders or batches in binary. Single orders that are due at the same time share a message.
+
+    The commands of batch n have the ids from n * `batch` on.
+    """
+
+    greeting = WebSocket.greeting[:-2] + f"sec-websocket-protocol: {SUBPROTOCOL}\r\n\r\n".encode()
+    decode = msgspec.msgpack.Decoder(list[_Answer]).decode
+    refused_of_batch = 0
+
+    def joined(self, requests: list[bytes]) -> bytes:
+        return super().joined(requests) if self.generator.load.batch > 1 else binary_frames(requests)
+
+    def answers(self) -> Iterator[tuple[int, int | None]]:
+        batch = self.generator.load.batch
+        while (message := self._message()) is not None:
+            for answer in self.decode(message):
+                kind, number = answer.kind, cast("int", answer.request_id)
+                if kind <= REJECTED:
+                    self.refused_of_batch += kind == REJECTED
+                    if number % batch == batch - 1:
+                        yield number // batch, self.refused_of_batch
+                        self.refused_of_batch = 0
+                elif kind == ERROR and batch == 1 and msgspec.msgpack.decode(answer.problem)["status"] == 429:
+                    yield number, None
+                elif kind != INSTRUMENT:
+                    raise BenchmarkFailedError(f"a node answered {kind}, {msgspec.msgpack.decode(answer.problem)}")
+
+    def _message(self) -> bytearray | None:
+        """The next binary message. The answer to the handshake stays in `rest` until a frame follows it."""
+        rest = self.rest
+        if rest.startswith(b"HTTP"):
+            if b"\r\n\r\n" not in rest[:-1]:
+                return None
+            del rest[: rest.index(b"\r\n\r\n") + 4]
+        while (size := frame_bytes(bytes(rest[:10]), 0)) is not None and size <= len(rest):
+            first_byte, message = rest[0], rest[{126: 4, 127: 10}.get(rest[1], 2) : size]
+            del rest[:size]
+            if first_byte == _BINARY:
+                return message
+        return None
 
 
 class BinanceWebSocket(Connection):
@@ -237,10 +298,18 @@ class Grpc(Connection):
 
 
 def client_frame(message: Mapping[str, object]) -> bytes:
-    """A WebSocket frame with text. Clients must mask what they send, and a mask of zeros changes nothing."""
-    payload = msgspec.json.encode(message)
+    """A WebSocket frame with text."""
+    return _client_frame(_TEXT, msgspec.json.encode(message))
+
+
+def binary_frames(requests: Sequence[bytes]) -> bytes:
+    return b"".join([_client_frame(_BINARY, message) for message in messages_of(requests)])
+
+
+def _client_frame(first_byte: int, payload: bytes) -> bytes:
+    """Clients must mask what they send, and a mask of zeros changes nothing."""
     size = bytes((0x80 | len(payload),)) if len(payload) < 126 else b"\xfe" + len(payload).to_bytes(2, "big")
-    return b"\x81" + size + bytes(4) + payload
+    return bytes((first_byte,)) + size + bytes(4) + payload
 
 
 def http_request(method: str, path: str, document: object = None) -> bytes:
@@ -282,6 +351,11 @@ def _requests(load: Load, commands: Sequence[Command], symbol: str = "") -> Iter
     """Endless. Requests of Binance's clients name the symbol of an order that they cancel."""
     if load.is_binance:
         requests = [_binance_request(load, at, symbol, cast("Any", one)) for at, one in enumerate(commands)]
+    elif load.is_binary:
+        requests = [encode_request(at, None, encode_command(one)) for at, one in enumerate(commands)]
+        if load.batch > 1:
+            firsts = range(0, len(requests) - load.batch + 1, load.batch)
+            requests = [binary_frames(requests[at : at + load.batch]) for at in firsts]
     elif load.protocol == "websocket":
         requests = [client_frame({**as_document(one), "request_id": at}) for at, one in enumerate(commands)]
     elif load.batch == 1:
@@ -322,7 +396,7 @@ class Generator:
 
     def __init__(self, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node]) -> None:
         self.failure: BenchmarkFailedError | None = None
-        self._load, self._targets, self._nodes = load, targets, nodes
+        self.load, self._targets, self._nodes = load, targets, nodes
         self._result = Result()
         self._connections: list[Connection] = []
         self._from = self._until = float("inf")
@@ -352,7 +426,7 @@ class Generator:
 
     def _commands(self, seconds: float) -> list[list[Command]]:
         """For each connection. All commands of an account use one, so that no cancel overtakes its order."""
-        load, prefix = self._load, PREFIX.decode()
+        load, prefix = self.load, PREFIX.decode()
         accounts = accounts_of(load)
         flow: Iterator[Any] = OrderFlow(SEED, accounts=accounts, client_order_id_prefix=prefix)
         if load.is_resting:
@@ -367,11 +441,11 @@ class Generator:
         return dealt
 
     async def _connect(self, seconds: float) -> None:
-        load = self._load
+        load = self.load
         for number, commands in enumerate(self._commands(seconds)):
             address, symbol = self._targets[number % len(self._targets)]
             requests = _puts(commands) if load.protocol == "grpc" else _requests(load, commands, symbol)
-            websocket = BinanceWebSocket if load.is_binance else WebSocket
+            websocket = BinanceWebSocket if load.is_binance else BinaryWebSocket if load.is_binary else WebSocket
             connection = {"websocket": websocket, "http": Http, "grpc": Grpc}[load.protocol](self, requests)
             host, _, port = address.rpartition(":")
             await asyncio.get_running_loop().create_connection(lambda one=connection: one, host, int(port))  # type: ignore[misc]
@@ -381,10 +455,10 @@ class Generator:
 
     async def _send(self) -> None:
         """In a closed loop only the first requests, since each answer triggers another one."""
-        rate, every = self._load.rate, len(self._connections)
+        rate, every = self.load.rate, len(self._connections)
         began_at, sent = time.perf_counter(), 0
         while True:
-            due = int((time.perf_counter() - began_at) * rate) if rate else self._load.outstanding
+            due = int((time.perf_counter() - began_at) * rate) if rate else self.load.outstanding
             for number, connection in enumerate(self._connections):
                 numbers = range(sent + (number - sent) % every, due, every)
                 connection.send([began_at + at / rate if rate else began_at for at in numbers])
@@ -395,7 +469,7 @@ class Generator:
 
     def answered(self, connection: Connection, answers: list[tuple[float, int | None]]) -> None:
         """In the measured time, orders count that are answered (closed loop) or due (open loop)."""
-        now, load, result = time.perf_counter(), self._load, self._result
+        now, load, result = time.perf_counter(), self.load, self._result
         taken = [(sent_at, refused) for sent_at, refused in answers if refused is not None]
         if self._from <= now < self._until:
             result.commands += load.batch * len(taken)
@@ -407,7 +481,7 @@ class Generator:
             connection.send([now] * len(answers))
 
     def reported(self, log_index: int) -> None:
-        if self._load.rate and self._from <= time.perf_counter() < self._until:
+        if self.load.rate and self._from <= time.perf_counter() < self._until:
             self._result.reported_at.setdefault(log_index, time.time_ns())
 
     async def _pass(self, seconds: float) -> None:
@@ -428,6 +502,7 @@ def usage_of(node: Node) -> dict[str, float]:
     """What a node has used so far. The names of log segments begin with `log-`."""
     usage = {"cpu_s": cpu_seconds(node.process_id), "at_s": time.perf_counter()}
     if node.log_folder:
+        usage["history_cpu_s"] = history_cpu_seconds(node.process_id)
         connection = HTTPConnection(node.address, timeout=DEADLINE_S)
         connection.request("GET", "/metrics")
         metrics = connection.getresponse().read().decode()

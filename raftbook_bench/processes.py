@@ -64,6 +64,12 @@ def cpu_seconds(process_id: int) -> float:
     return time.clock_gettime(~process_id << 3 | 2)
 
 
+def history_cpu_seconds(node_process_id: int) -> float:
+    """Processor time of a node's history, which is its oldest child. Later ones write snapshots."""
+    children = Path(f"/proc/{node_process_id}/task/{node_process_id}/children").read_text().split()
+    return cpu_seconds(int(children[0])) if children else 0.0
+
+
 def memory_bytes(process_id: int, field: str = "VmRSS") -> int:
     """Resident memory of a process; with VmHWM the most that it had (`man 5 proc_pid_status`)."""
     status = Path(f"/proc/{process_id}/status").read_text()

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from raftbook.trial.local_cluster import run_until_ended
 from raftbook_bench.attacks import FLAT, GROWING, measure_attacks
 from raftbook_bench.binance import STEP_COUNT, measure_binance
+from raftbook_bench.client import measure_client
 from raftbook_bench.cluster import Scenario, measure_cluster
 from raftbook_bench.engine import SCENARIOS, measure_engine
 from raftbook_bench.feed import feed_steps, measure_feed
@@ -30,6 +31,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "shards": TURNS * len(WAYS),
         "neighbours": len(large_requests(0)),
         "binance": STEP_COUNT,
+        "client": 1,
         "history": -(-bench.trades // 1_000_000) + len(questions(0)),
     }
     return sum(steps[subject] for subject in subjects)
@@ -60,6 +62,7 @@ async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Se
         "shards": measure_shards,
         "neighbours": measure_neighbours,
         "binance": measure_binance,
+        "client": measure_client,
         "history": measure_history,
     }
     for subject, measure_subject in others.items():

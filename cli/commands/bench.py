@@ -15,7 +15,18 @@ from raftbook.errors import ConfigError
 
 app = typer.Typer()
 
-SUBJECTS: Final = ["engine", "cluster", "recovery", "feed", "shards", "neighbours", "binance", "history", "all"]
+SUBJECTS: Final = [
+    "engine",
+    "cluster",
+    "recovery",
+    "feed",
+    "shards",
+    "neighbours",
+    "binance",
+    "client",
+    "history",
+    "all",
+]
 OPPONENTS: Final = ["stock", "etcd", "matching-engine"]
 
 
@@ -64,7 +75,7 @@ def bench(
     ),
     output: options.Output = None,
 ) -> None:
-    """Measures this machine: engine, a cluster of three nodes, recovery, feed, shards, neighbours, binance and history.
+    """Measures this machine: engine, cluster, recovery, feed, shards, neighbours, binance, client and history.
 
     Every figure comes with how it was measured.
     """

@@ -29,7 +29,7 @@ from raftbook.errors import BusyError
 from raftbook.json_format import dumps, report_to_json
 from raftbook.server.formats.problems import problem_json
 from raftbook.simulation.workload import OrderFlow
-from raftbook_bench import binance, cluster, engine, feed, history, neighbours, processes, recovery, shards
+from raftbook_bench import binance, client, cluster, engine, feed, history, neighbours, processes, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
 from raftbook_bench.load import PREFIX, Generator, Load, Result, WebSocket, _requests
@@ -154,12 +154,13 @@ NEEDS_ETCD = pytest.mark.skipif(shutil.which("etcd") is None, reason="needs etcd
 
 
 @pytest.mark.parametrize("system", ["raftbook", "stock", pytest.param("etcd", marks=NEEDS_ETCD)])
-async def test_orders_through_raftbook_stock_and_etcd(bench, system):
+async def test_orders_through_raftbook_stock_and_etcd(bench, system, monkeypatch):
     """Each way of sending orders once; the others differ from these in their numbers."""
     against = [] if system == "raftbook" else [system]
+    monkeypatch.setattr(cluster, "RESTING_ORDERS", 1_000)
     words = ["batches of 100 at the leader"]
     if system != "stock":
-        words += ["512 outstanding at all", "over HTTP", "64 outstanding at observers"]
+        words += ["512 outstanding at all", "over HTTP", "64 outstanding at observers, binary", "resting"]
     scenarios = [one for one in cluster.choose_scenarios(against, words, []) if one.system == system]
     scenarios = [one for one in scenarios if one.place != "by default"]
     measured = figures_of(await cluster.measure_cluster(bench, scenarios, bench.folder / "closed"))
@@ -178,6 +179,14 @@ async def test_orders_through_raftbook_stock_and_etcd(bench, system):
         if scenario.system == "raftbook":
             assert 20 < figures["log_bytes_per_order"] < 500
             assert figures["not_taken_percent"] == 0
+    if system == "raftbook":
+        assert any(figures["history_cpu_us_per_order"] > 0 for figures in measured.values())
+
+
+async def test_the_client(bench):
+    measured = figures_of(await client.measure_client(bench))
+    assert list(measured) == list(client.WAYS)
+    assert all(figures["client_cpu_us_per_order"] > 0 for figures in measured.values())
 
 
 async def test_recovery(bench):
@@ -365,7 +374,7 @@ def test_a_run_that_is_ended_ends_its_nodes(tmp_path):
         (["cluster", "--doubling"], "use it with engine"),
         (["engine", "--subscribers", "5"], "use it with feed or all"),
         (["engine", "--seconds", "0"], "expected a number of seconds above zero"),
-        (["moon"], "expected engine, cluster, recovery, feed, shards, neighbours, binance, history or all"),
+        (["moon"], "expected engine, cluster, recovery, feed, shards, neighbours, binance, client, history or all"),
         (["cluster", "--scenario", "moon"], "--scenario moon matches none of: one at a time over HTTP at the leader; "),
         (["cluster", "--against", "stock", "--rate", "500"], "--against stock cannot measure 500 orders/s"),
         (["cluster", "--plot", "picture"], "must end in .png or .svg"),
