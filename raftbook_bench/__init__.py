@@ -2,10 +2,9 @@
 
 | module | holds |
 |---|---|
-| measurement, report | what a benchmark is given, sends and returns; tables and pictures of it |
-| processes, load | nodes and other processes, the load generator |
+| kit/ | what a benchmark is given, sends and returns; nodes and other processes; the load generator |
 | cluster, stock_node | orders through three nodes, etcd and the original PySyncObj |
 | engine, attacks, large_books | the matching engine alone |
 | recovery, feed, shards, neighbours | failures and restarts, subscribers, several clusters, large requests |
-| binance, history | the API for Binance's clients, the history of a node |
+| binance, client, history | the API for Binance's clients, the Python client, the history of a node |
 """

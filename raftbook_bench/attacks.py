@@ -42,7 +42,7 @@ from raftbook.engine import (
 )
 from raftbook.node.garbage_collector import tune_garbage_collector
 from raftbook_bench.engine import Entries, Meter, entry_bytes
-from raftbook_bench.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, cancel, limit, market
+from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, cancel, limit, market
 
 FEW: Final = 100
 """Commands in the blow of a flat attack."""

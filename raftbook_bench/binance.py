@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook_bench.load import Load, Result, accounts_of, run_load
-from raftbook_bench.measurement import Bench, Measurement, percentiles
-from raftbook_bench.processes import nodes_of, spot_market
+from raftbook_bench.kit.load import Load, Result, accounts_of, run_load
+from raftbook_bench.kit.measurement import Bench, Measurement, percentiles
+from raftbook_bench.kit.processes import nodes_of, spot_market
 
 SYMBOL: Final = "COINUSD"
 LOADS: Final = {

@@ -12,9 +12,9 @@ from raftbook.client import RaftbookClient
 from raftbook.client.arguments import as_document
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING
 from raftbook.simulation.workload import OrderFlow
-from raftbook_bench.load import PREFIX
-from raftbook_bench.measurement import SEED, Bench, Measurement
-from raftbook_bench.processes import leader_of, three_nodes
+from raftbook_bench.kit.load import PREFIX
+from raftbook_bench.kit.measurement import SEED, Bench, Measurement
+from raftbook_bench.kit.processes import leader_of, three_nodes
 
 Orders = Sequence[Mapping[str, object]]
 

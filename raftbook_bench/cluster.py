@@ -16,8 +16,8 @@ from raftbook.errors import ConfigError
 from raftbook.simulation.workload import OrderFlow
 from raftbook.trial.local_cluster import free_ports
 from raftbook.vocabulary import encode_command
-from raftbook_bench.load import Load, Result, run_load
-from raftbook_bench.measurement import (
+from raftbook_bench.kit.load import Load, Result, run_load
+from raftbook_bench.kit.measurement import (
     SEED,
     Bench,
     BenchmarkFailedError,
@@ -26,7 +26,7 @@ from raftbook_bench.measurement import (
     percentiles,
     resting_orders,
 )
-from raftbook_bench.processes import DEADLINE_S, Node, fill, in_process, nodes_of, started, three_nodes
+from raftbook_bench.kit.processes import DEADLINE_S, Node, fill, in_process, nodes_of, started, three_nodes
 from raftbook_bench.stock_node import run_node
 
 PLACES: Final = ("the leader", "a follower", "all nodes", "observers")

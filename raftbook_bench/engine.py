@@ -35,7 +35,7 @@ from raftbook.state_machine import StateMachine
 from raftbook.trial.local_cluster import PROJECT_FOLDER
 from raftbook.trial.recorded_flow import read_commands
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook_bench.measurement import (
+from raftbook_bench.kit.measurement import (
     BATCH,
     SEED,
     Bench,

@@ -11,9 +11,9 @@ from itertools import count, pairwise
 from typing import Final, NamedTuple, cast
 
 from raftbook.client import RaftbookClient
-from raftbook_bench.load import Load, WebSocket, client_frame, run_load
-from raftbook_bench.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, percentiles
-from raftbook_bench.processes import DEADLINE_S, in_process, memory_bytes, nodes_of, three_nodes
+from raftbook_bench.kit.load import Load, WebSocket, client_frame, run_load
+from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, percentiles
+from raftbook_bench.kit.processes import DEADLINE_S, in_process, memory_bytes, nodes_of, three_nodes
 
 SAMPLED: Final = 50
 """Subscribers for which every arrival is noted."""

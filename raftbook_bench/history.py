@@ -15,7 +15,7 @@ from raftbook.history.store import Store
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import DAY_NS, OrderStatus, TransferType
-from raftbook_bench.measurement import Bench, Measurement, percentiles
+from raftbook_bench.kit.measurement import Bench, Measurement, percentiles
 
 ACCOUNTS: Final = [f"account-{number}" for number in range(1_000)]
 SYMBOLS: Final = [f"COIN{number}" for number in range(20)]

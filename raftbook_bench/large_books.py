@@ -17,7 +17,7 @@ from raftbook.node.garbage_collector import LOOK_INTERVAL_S, RegularLooks, tune_
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
 from raftbook_bench.engine import INSTRUMENT, Engine, Entries, Meter, entry_bytes
-from raftbook_bench.measurement import (
+from raftbook_bench.kit.measurement import (
     BATCH,
     SEED,
     SYMBOL,
@@ -31,7 +31,7 @@ from raftbook_bench.measurement import (
     percentile,
     resting_orders,
 )
-from raftbook_bench.processes import in_process
+from raftbook_bench.kit.processes import in_process
 
 OPERATIONS: Final = 1_000
 """Of each kind, at each size of the book."""

@@ -11,9 +11,16 @@ from typing import Any, Final
 import httpx
 
 from raftbook.client.arguments import as_document
-from raftbook_bench.load import WebSocket, client_frame, http_request
-from raftbook_bench.measurement import Bench, BenchmarkFailedError, Measurement, cancel, milliseconds, resting_orders
-from raftbook_bench.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, three_nodes
+from raftbook_bench.kit.load import WebSocket, client_frame, http_request
+from raftbook_bench.kit.measurement import (
+    Bench,
+    BenchmarkFailedError,
+    Measurement,
+    cancel,
+    milliseconds,
+    resting_orders,
+)
+from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, three_nodes
 
 RESTING_ORDERS: Final = 40_000
 BATCH: Final = 10_000

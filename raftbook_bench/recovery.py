@@ -22,7 +22,7 @@ from raftbook.trial.doors import HttpDoor
 from raftbook.trial.ledger import Ledger
 from raftbook.trial.local_cluster import LocalCluster
 from raftbook.trial.log_check import check_logs, read_log
-from raftbook_bench.measurement import (
+from raftbook_bench.kit.measurement import (
     SEED,
     SYMBOL,
     Bench,
@@ -32,7 +32,7 @@ from raftbook_bench.measurement import (
     percentiles,
     resting_orders,
 )
-from raftbook_bench.processes import DEADLINE_S, cpu_seconds, fill, leader_of, memory_bytes, three_nodes
+from raftbook_bench.kit.processes import DEADLINE_S, cpu_seconds, fill, leader_of, memory_bytes, three_nodes
 
 CLIENTS: Final = 6
 BATCH: Final = 10

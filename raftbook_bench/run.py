@@ -12,8 +12,8 @@ from raftbook_bench.cluster import Scenario, measure_cluster
 from raftbook_bench.engine import SCENARIOS, measure_engine
 from raftbook_bench.feed import feed_steps, measure_feed
 from raftbook_bench.history import measure_history, questions
+from raftbook_bench.kit.measurement import Bench, Measurement, medians
 from raftbook_bench.large_books import PAUSE_STEPS, SHAPES, book_sizes, measure_doubling, measure_pauses
-from raftbook_bench.measurement import Bench, Measurement, medians
 from raftbook_bench.neighbours import large_requests, measure_neighbours
 from raftbook_bench.recovery import STEPS, measure_recovery
 from raftbook_bench.shards import TURNS, WAYS, measure_shards

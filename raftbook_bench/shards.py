@@ -17,9 +17,9 @@ from raftbook.child_processes import module_command
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
 from raftbook.trial.local_cluster import free_ports
-from raftbook_bench.load import Load, Result, run_load
-from raftbook_bench.measurement import Bench, Measurement, percentiles
-from raftbook_bench.processes import DEADLINE_S, Node, nodes_of, started, three_nodes
+from raftbook_bench.kit.load import Load, Result, run_load
+from raftbook_bench.kit.measurement import Bench, Measurement, percentiles
+from raftbook_bench.kit.processes import DEADLINE_S, Node, nodes_of, started, three_nodes
 
 SYMBOLS: Final = ("BENCH0", "BENCH1")
 LOAD: Final = Load("websocket", connections=2, rate=1_000, is_resting=True)

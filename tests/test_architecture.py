@@ -263,7 +263,7 @@ MATCHING = "raftbook.engine.trading.matching"
         (STOCK_NODE, "from pysyncobj import SyncObj", []),
         (STOCK_NODE, "from raftbook.vocabulary import encode_command", ["raftbook.vocabulary"]),
         ("raftbook_bench.stock", "from pysyncobj import SyncObj", ["pysyncobj"]),
-        ("raftbook_bench.load", "from cli.main import app", ["cli.main"]),
+        ("raftbook_bench.kit.load", "from cli.main import app", ["cli.main"]),
         ("raftbook.desk.entry", "from raftbook.node.service import NodeService", []),
         ("raftbook.node.service", "from raftbook.desk import entry", ["raftbook.desk.entry"]),
         ("raftbook.simulation.workload", "import raftbook.node", ["raftbook.node"]),

@@ -104,7 +104,7 @@ def bench(
     from cli.display import bench_report as report
     from raftbook_bench.cluster import choose_scenarios
     from raftbook_bench.engine import import_matching_engine
-    from raftbook_bench.measurement import QUICK, Bench, describe_machine, encoded_histogram
+    from raftbook_bench.kit.measurement import QUICK, Bench, describe_machine, encoded_histogram
     from raftbook_bench.run import count_steps, measure
 
     instead = [name for name, is_wanted in of_engine.items() if is_wanted]

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import error_console
-from raftbook_bench.measurement import BenchmarkFailedError, Measurement
+from raftbook_bench.kit.measurement import BenchmarkFailedError, Measurement
 
 COLUMNS: Final = 6
 

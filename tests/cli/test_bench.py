@@ -29,11 +29,12 @@ from raftbook.errors import BusyError
 from raftbook.json_format import dumps, report_to_json
 from raftbook.server.formats.problems import problem_json
 from raftbook.simulation.workload import OrderFlow
-from raftbook_bench import binance, client, cluster, engine, feed, history, neighbours, processes, recovery, shards
+from raftbook_bench import binance, client, cluster, engine, feed, history, neighbours, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
-from raftbook_bench.load import PREFIX, Generator, Load, Result, WebSocket, _requests
-from raftbook_bench.measurement import Bench, BenchmarkFailedError, Measurement, medians, percentile
+from raftbook_bench.kit import processes
+from raftbook_bench.kit.load import PREFIX, Generator, Load, Result, WebSocket, _requests
+from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, percentile
 from tests.support.prepared_processes import PreparedCluster
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
@@ -389,7 +390,7 @@ def test_wrong_usage_is_refused_in_a_sentence(arguments, words):
 
 def test_what_is_compared_with_is_the_original():
     """raftbook's `replication.syncobj` changes PySyncObj for the whole process that imports it."""
-    code = "import raftbook_bench.processes, raftbook_bench.stock_node, sys; print(*sys.modules)"
+    code = "import raftbook_bench.kit.processes, raftbook_bench.stock_node, sys; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert "pysyncobj" in loaded.stdout.split()
     assert "raftbook.replication.syncobj" not in loaded.stdout.split()

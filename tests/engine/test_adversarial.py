@@ -34,7 +34,7 @@ from raftbook.engine import (
 )
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_PERCENT
 from raftbook_bench.attacks import FLAT, GROWING, INSTRUMENT, Attack, Ground
-from raftbook_bench.measurement import SYMBOL
+from raftbook_bench.kit.measurement import SYMBOL
 from tests.support.effort import tries
 
 COUNTED_FOLDERS = tuple(str(Path(package.__file__).parent) for package in (raftbook.engine, sortedcontainers))

@@ -18,7 +18,7 @@ from raftbook.node.garbage_collector import (
 )
 from raftbook.process.node_app import server_of
 from raftbook.process.running import new_event_loop
-from raftbook_bench.load import client_frame
+from raftbook_bench.kit.load import client_frame
 from tests.support.server import free_listener
 from tests.support.single_node import single_node
 

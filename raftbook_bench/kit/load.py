@@ -33,8 +33,8 @@ from raftbook.offline.node_folder import where_zeros_begin
 from raftbook.server.client_frames import frame_bytes
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
-from raftbook_bench.measurement import SEED, Bench, BenchmarkFailedError, resting_orders
-from raftbook_bench.processes import DEADLINE_S, Node, cpu_seconds, history_cpu_seconds, in_process
+from raftbook_bench.kit.measurement import SEED, Bench, BenchmarkFailedError, resting_orders
+from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, history_cpu_seconds, in_process
 
 PREFIX: Final = b"00000000-0000-0000-0000-"
 """Of all client order ids, which are as long as UUIDs."""
