@@ -32,7 +32,7 @@ FIRST_LAG_S: Final = 0.02
 """A disk has to show that it is fast."""
 MOST_LAG_S: Final = 0.1
 DISTRUST_S: Final = 60.0
-"""How long the thread writes everything after a sync that could have caused an election."""
+"""How long the thread writes everything after the disk has hung long enough to risk an election."""
 SMALL_BATCHES_BEFORE_ZEROS: Final = 16
 
 
@@ -76,6 +76,10 @@ class LoneWrites:
         """It took so long to write and sync a batch, on the loop or in the thread."""
         self._small_batches = self._small_batches + 1 if size_bytes <= SMALL_BATCH_BYTES else 0
         self._lag_s = max(0.0, min(MOST_LAG_S, self._lag_s + took_s - FAST_SYNC_S))
+        self.note_work(took_s)
+
+    def note_work(self, took_s: float) -> None:
+        """Some work on the disk took so long, such as writing zeros or compacting the log."""
         if took_s >= self._dangerous_sync_s:
             self._distrusted_until = self._clock() + DISTRUST_S
 

@@ -97,10 +97,15 @@ async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -
         finally:
             # Of no use any more; until its end is taken note of, its id is nobody else's.
             os.kill(process_id, signal.SIGKILL)
-            while os.waitpid(process_id, os.WNOHANG)[0] == 0:  # noqa: ASYNC110, ASYNC222 (it tells nobody, and this does not wait)
-                await asyncio.sleep(_END_INTERVAL_S)
+            _reap(process_id)
     finally:
         os.close(reading)
+
+
+def _reap(process_id: int) -> None:
+    """Take note of a child's end, now or later. It uses a timer, since a task can be cancelled."""
+    if os.waitpid(process_id, os.WNOHANG)[0] == 0:
+        asyncio.get_running_loop().call_later(_END_INTERVAL_S, _reap, process_id)
 
 
 async def _read(descriptor: int, timeout_s: float) -> bytes:

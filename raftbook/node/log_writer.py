@@ -108,6 +108,8 @@ class LogWriter:
 
     The same thread measures the disk, since a file system that hangs must not hold up the loop. It does so when it is
     asked to, and after a write that may have changed much. `on_measured` is called on the loop with what it found.
+
+    `on_worked` is called on the loop with the seconds that the work of a `call` took.
     """
 
     wal: WriteAheadLog
@@ -116,6 +118,7 @@ class LogWriter:
     on_measured: Callable[[StorageFigures], None]
     on_failure: Callable[[BaseException], None]
     on_written: Callable[[Batch, float], None] = lambda _batch, _took_s: None
+    on_worked: Callable[[float], None] = lambda _took_s: None
     worker: Worker = field(default_factory=WorkerThread)
     clock: Callable[[], float] = time.monotonic
     is_busy: bool = False
@@ -152,6 +155,11 @@ class LogWriter:
     def compact(self, index: int) -> None:
         """Remove what a durable snapshot covers, as soon as the batch that is under way is written."""
         self.call(lambda: self.wal.compact(index))
+
+    def mark(self) -> None:
+        """Write the MARK in the thread. While the thread hangs, only one such call waits."""
+        if self.wal.mark not in self._calls:
+            self.call(self.wal.mark)
 
     def call(self, work: Callable[[], None]) -> None:
         """Call `work` in the thread, then: to remove a large file, or to sync a small one, can take a while."""
@@ -193,8 +201,9 @@ class LogWriter:
         self.on_synced()
         self.kick()
 
-    def _done(self, figures: StorageFigures) -> None:
+    def _done(self, took_s: float, figures: StorageFigures) -> None:
         self.is_busy = False
+        self.on_worked(took_s)
         self.on_measured(figures)
         self.kick()
 
@@ -208,5 +217,7 @@ class LogWriter:
         self.worker.tell(partial(self._written, batch, took_s, figures))
 
     def _do(self, work: Callable[[], None]) -> None:
+        began_at = self.clock()
         work()
-        self.worker.tell(partial(self._done, self.watch.measure(self.wal.size_bytes)))
+        took_s = self.clock() - began_at
+        self.worker.tell(partial(self._done, took_s, self.watch.measure(self.wal.size_bytes)))

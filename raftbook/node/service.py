@@ -147,6 +147,7 @@ class NodeService:
             on_synced=self._synced,
             on_measured=self._measured,
             on_written=self._written,
+            on_worked=self._worked,
             on_failure=on_failure,
             worker=log_worker or WorkerThread(),
             clock=clock,
@@ -634,6 +635,9 @@ class NodeService:
         if self._member.lone_writes.needs_zeros():
             self._write_zeros()
 
+    def _worked(self, took_s: float) -> None:
+        self._member.lone_writes.note_work(took_s)
+
     def _write_zeros(self) -> None:
         self._writer.call(partial(self._folder.wal.write_zeros, self._member.lone_writes.zeros_bytes))
 
@@ -716,7 +720,7 @@ class NodeService:
 
     def _on_beat(self) -> None:
         if self._member.lone_writes.needs_mark():
-            self._writer.call(self._folder.wal.mark)
+            self._writer.mark()
         self._snapshots.tell()
         self._run_guarded(self._snapshots.install_if_due)
 
@@ -836,7 +840,10 @@ class NodeService:
 SNAPSHOT_LOG_BYTES: Final = 64 * 1024 * 1024
 RETAIN_LOG_BYTES: Final = 32 * 1024 * 1024
 MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
-"""A node executes an entry without a pause. A full one takes about 10 ms in either build."""
+"""A node executes an entry without a pause. A full one takes about 10 ms in the build that made it.
+
+A plain follower of a compiled leader gets the larger entries, and needs several times as long for each.
+"""
 
 
 def member_settings(config: Config) -> MemberSettings:

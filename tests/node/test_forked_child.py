@@ -34,7 +34,8 @@ async def test_it_sees_the_state_as_it_was_and_the_loop_goes_on(tmp_path):
     assert await computing == b"at the fork"
 
 
-async def test_one_that_takes_too_long_is_ended(monkeypatch):
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_one_that_takes_too_long_is_ended_and_leaves_no_zombie(monkeypatch, is_cancelled):
     forked, fork = [], os.fork
 
     def remember() -> int:
@@ -42,11 +43,18 @@ async def test_one_that_takes_too_long_is_ended(monkeypatch):
         return forked[-1]
 
     monkeypatch.setattr(os, "fork", remember)
-    with pytest.raises(NotReadyError, match=r"not finished after 0\.1 s"):
-        await computed_by_child(lambda: time.sleep(60) or b"", timeout_s=0.1)
+    computing = asyncio.create_task(computed_by_child(lambda: time.sleep(60) or b"", timeout_s=0.1))
+    if is_cancelled:
+        await asyncio.sleep(0)
+        while computing.cancel():  # noqa: ASYNC110 (it is cancelled again wherever it waits)
+            await asyncio.sleep(0)
+    else:
+        with pytest.raises(NotReadyError, match=r"not finished after 0\.1 s"):
+            await computing
     (pid,) = forked
-    with pytest.raises(ChildProcessError):
-        os.waitpid(pid, os.WNOHANG)  # noqa: ASYNC222 (it does not wait)
+    async with asyncio.timeout(20):
+        while os.access(f"/proc/{pid}", os.F_OK):  # noqa: ASYNC110 (a state that tells nobody of its changes)
+            await asyncio.sleep(0.002)
 
 
 async def test_a_child_collects_no_garbage_from_its_first_moment(monkeypatch):

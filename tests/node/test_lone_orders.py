@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from raftbook.replication.network.messages import AppendEntries
 from raftbook.vocabulary.commands import Tick
 from tests.support.memory_node import MemoryNode, make_config
@@ -42,3 +44,28 @@ async def test_the_mark_follows_when_no_order_does():
     assert all(log.lacks_mark for log in logs)
     await asyncio.sleep(0.1)
     assert not any(log.lacks_mark for log in logs)
+
+
+async def test_only_one_mark_waits_for_a_thread_that_hangs():
+    leader = busy_leader()
+    leader._worker.held = []
+    leader._writer.measure()
+    for _ in range(10):
+        leader._on_beat()
+    assert leader._writer._calls == [leader._folder.wal.mark]
+
+
+@pytest.mark.parametrize("work", ["zeros", "compaction"])
+@pytest.mark.parametrize("took_s", [0.0, 30.0])
+async def test_the_loop_leaves_a_disk_alone_that_has_hung_in_other_work(work, took_s, monkeypatch):
+    leader = busy_leader()
+    wal, now = leader._folder.wal, [0.0]
+    leader._writer.clock = lambda: now[-1]
+    monkeypatch.setattr(type(wal), "write_zeros" if work == "zeros" else "compact", lambda *_: now.append(took_s))
+    if work == "zeros":
+        leader._write_zeros()
+    else:
+        leader._writer.compact(1)
+    leader.execute(Tick())
+    leader.execute(Tick())
+    assert wal.lacks_mark == (took_s == 0)  # Only the loop writes a batch without a MARK.
