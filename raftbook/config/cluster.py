@@ -179,7 +179,7 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
 class HistoryConfig(Struct, frozen=True, kw_only=True):
     """How much of the past each node keeps: trades, ended orders, transfers and candles.
 
-    Beyond either limit, the oldest is removed. A trade and the orders that it ends take 50 to 100 bytes.
+    Beyond either limit, the oldest is removed. A trade and the orders that it ends take about 150 bytes.
     """
 
     max_bytes: Annotated[int, Meta(ge=1 << 20, le=1 << 50)] = 16 << 30

@@ -16,7 +16,7 @@ from raftbook.history.store import Store
 
 
 class Mending:
-    """`copy` is an empty store. `gap` lies in a gap of `source`; if it is empty, the history is only copied."""
+    """`copy` is an empty store like `source`. `gap` lies in a gap of `source`; if it is empty, nothing is filled."""
 
     def __init__(self, source: Store, copy: Store, gap: Span) -> None:
         self._source = source

@@ -1,14 +1,16 @@
 """Notes in which blocks each account, symbol and order occurs. Pure.
 
 The notes are rows. A row has a name, and is a list of postings. A posting has 32 bits: a key, a class and the place of
-a block.
+a block, which is its position in its section (sections.py).
 
 | name of the row | key | class |
 |---|---|---|
 | an account, or ANYBODY | a hash of the symbol | trades, transfers, or ended orders of one status and side |
 | `young_row` or `old_row` | the last bits of an order id | ORDER: the block has fills or the end of this order |
 
-So whatever a question asks for, each block that is noted for it has an answer, unless two symbols have the same hash.
+An order is "young" in the section in which it was accepted, and "old" in all later sections.
+
+Nearly every block that a search finds in these rows has an answer. One exception is two symbols with the same hash.
 Rows are plain bytes, since an object for each posting would take longer than all the rest of writing.
 """
 
@@ -113,7 +115,7 @@ class _Row:
         self.postings = BytesWriter()
         self.traded: int = NONE
         self.ended: int = NONE
-        """The last postings of trades and of ended orders. A busy account repeats them."""
+        """The last posting of a trade, and that of an ended order. They are kept so as not to write them twice."""
 
 
 @final
@@ -130,9 +132,9 @@ class Postings:
         self._young_from: int = MAX_INTEGER
         """The first order that was accepted in these blocks."""
         self._order_rows: dict[int, BytesWriter] = {}
-        """The rows of orders by a number, which is faster to make than their names."""
+        """The rows of orders again. Their key here is a number, which is faster to compute than a name."""
         self._symbol_bits: dict[str, int] = {}
-        """The key of each symbol, where it stands in a posting."""
+        """The key of each symbol, shifted to its bits in a posting."""
 
     def names(self) -> list[str]:
         return sorted(self._rows)
@@ -172,7 +174,7 @@ class Postings:
                         symbol, bits = fields.symbol, self._bits_of(fields.symbol) | place
                     account, item_class = fields.account, class_of_ends(fields.status, fields.side)
                     order_ids.append(fields.order_id)
-                elif order_id_in(item) == fields.order_id:  # It follows its trade, which says all the rest.
+                elif order_id_in(item) == fields.order_id:  # `fields` still has the trade that filled it.
                     account, item_class = fields.account, class_of_ends(FILLED, fields.side)
                 else:
                     account, item_class = fields.maker_account, class_of_ends(FILLED, BUY + SELL - fields.side)
@@ -221,5 +223,5 @@ class Postings:
             row = rows.get(number)
             if row is None:
                 row = rows[number] = self._row(young_row(order_id) if number < 0 else old_row(order_id)).postings
-            posting = (order_id & _ORDER_MASK) << _KEY_SHIFT | place  # Its class is 0.
+            posting = (order_id & _ORDER_MASK) << _KEY_SHIFT | place  # The class ORDER is 0.
             write_i32_le(row, posting)

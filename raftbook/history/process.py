@@ -8,7 +8,7 @@ on the index. It ends when the node does.
 | the disk is full, or another program has locked the file | it tells the node, and tries again every second |
 | the file is damaged or deleted | it begins a new one |
 | it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
-| an earlier release wrote the file | it converts it whenever no search runs and there is room (conversion.py) |
+| an earlier release wrote the file | it converts it whenever no search runs, if all of it has room (conversion.py) |
 | a part of the log is missing | it asks other nodes, and keeps what follows on disk if there is room |
 | no other node has that part | it goes on with a gap, and asks again until the gap is filled (mending.py) |
 """
@@ -205,11 +205,13 @@ class HistoryProcess:
 
     def _trim(self, store: Store) -> bool:
         """Work towards the limits for a while. Returns whether there is more to do."""
+        if self._mending is not None and not self._limits.has_room():
+            self._stop_mending(_MEND_AGAIN_S)  # The copy goes before any item does.
         until = time.monotonic() + _TURN_S
         while self._limits.enforce(store):
             if time.monotonic() > until:
                 return True
-        if _size_of(self._path) > self._limits.database_bytes >= store.file_bytes():
+        if _size_of(self._path) > self._limits.database_bytes(store) >= store.file_bytes():
             store.checkpoint()
         return False
 
@@ -221,16 +223,18 @@ class HistoryProcess:
         self._tidies_at = now + _TIDY_AGAIN_S  # If the step fails, other work comes first.
         if not store.is_packed:
             store.pack()
-        elif store.is_converted or self._searches:
+        elif store.is_converted or self._searches or self._mending is not None:
             self._tidies_at = now
             return False
-        elif self._limits.can_convert(store):
+        elif self._limits.allows(needs := self._limits.conversion_needs(store)):
             self._tell_of_conversion("the history of an earlier release is being converted")
             if store.convert():
                 self._tell_of_conversion("the history is converted")
         else:
-            fix = "raise max_bytes in [history], or free some space on the disk"
-            self._tell_of_conversion("the conversion of the history waits for room; nothing is lost", fix=fix)
+            fix = "raise max_bytes in [history] to this value, and have free_bytes free on the disk"
+            self._tell_of_conversion(
+                "the conversion of the history waits for room; nothing is lost", **needs._asdict(), fix=fix
+            )
             return False
         self._tidies_at = now
         return True
@@ -266,8 +270,10 @@ class HistoryProcess:
             self._go_on(store)
         return store
 
-    def _open(self, path: Path) -> Store:
-        return Store(path, is_durable=self._settings.is_durable, checkpoint_bytes=self._limits.checkpoint_bytes)
+    def _open(self, path: Path, like: Store | None = None) -> Store:
+        return Store(
+            path, is_durable=self._settings.is_durable, checkpoint_bytes=self._limits.checkpoint_bytes, like=like
+        )
 
     def _close(self) -> None:
         """Searches under way begin again in the next file."""
@@ -435,9 +441,7 @@ class HistoryProcess:
                 self._ask_for(Missing(*gaps[-self._gaps_asked % len(gaps)], 0, is_urgent=False))
         elif mending.is_overtaken:
             self._stop_mending(_ASK_AGAIN_S)
-        elif not self._limits.has_room():
-            self._stop_mending(_MEND_AGAIN_S)
-        elif self._limits.is_full(mending.copy) and mending.copy.remove_oldest():
+        elif self._limits.is_copy_full(mending.copy) and mending.copy.remove_oldest():
             pass
         elif mending.step():
             self._replace_file(mending)
@@ -446,12 +450,13 @@ class HistoryProcess:
         return self._mending is not None
 
     def _begin_mending(self, store: Store, gap: Span) -> None:
-        if self._limits.has_room(store.size_bytes()):
-            self._mending = Mending(store, self._open(self._copy_path), gap)
+        size_bytes = self._limits.copy_bytes(store)
+        if self._limits.has_room(size_bytes):
+            self._mending = Mending(store, self._open(self._copy_path, like=store), gap)
         else:
             self._mends_at = time.monotonic() + _MEND_AGAIN_S
             event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
-            self._send(Notice(event, {"size_bytes": store.size_bytes(), "fix": "free some space on the disk"}))
+            self._send(Notice(event, {"size_bytes": size_bytes, "fix": "free some space on the disk"}))
 
     def _stop_mending(self, pause_s: float) -> None:
         if self._mending is not None:

@@ -1,9 +1,9 @@
 """The index of the history: a tree that leads from an account, a symbol or an order to its blocks.
 
-A section of level 0 has the rows (postings.py) of about a thousand blocks. When there are CHILDREN sections of a
-level in a row, they get a parent. Its rows have the places of children instead of those of blocks. A search
-looks at the sections without a parent, and goes down only where something is. So its work grows with the logarithm
-of the history, also if it finds nothing.
+A section of level 0 has the rows (postings.py) of about a thousand blocks. When CHILDREN sections of one level follow
+each other, they get a parent. The rows of a parent point to its children instead of to blocks. A search begins at the
+sections without a parent, and visits only the children that have a match. So its work grows with the logarithm of the
+history, even if it finds nothing.
 
 A section is written once, at the end of its tables, so writing touches few pages. Its rows may name blocks that have
 been removed since. The rows of the newest blocks are in memory until there are enough for a section.
@@ -33,7 +33,7 @@ from raftbook.history.postings import (
 BLOCKS_PER_SECTION: Final = PLACES
 CHILDREN: Final = 16
 _NAMES_AT_ONCE: Final = 200
-"""A parent gets so many rows in one step."""
+"""One step writes this many rows of a parent."""
 
 _ROOT: Final = 0
 """The `parent` of a section without one."""
@@ -93,7 +93,7 @@ def _children(connection: Connection, parent: int, within: Blocks | None = None)
 
 
 def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within: Blocks) -> Iterator[int]:
-    """The blocks that have what is wanted. `newest` has those after the last section."""
+    """The blocks that have what is wanted. `newest` is the index of the blocks after the last section."""
     if within.newest_first:
         yield from _in_memory(newest, wanted, within)
     for root in _children(connection, _ROOT, within):
@@ -113,7 +113,7 @@ def blocks_of_order(
     else:
         early = _in_section(connection, _Section(*home), young, within)
     late = blocks_with(connection, newest, old, within)
-    # An order is young or old in a whole section, and it is young first.
+    # The young row covers the section that accepted the order. The old rows cover the sections after it.
     for part in (late, early) if within.newest_first else (early, late):
         yield from part
 
@@ -162,7 +162,7 @@ def grow_tree(connection: Connection) -> bool:
         return True
     for level, found in groupby(_children(connection, _ROOT), attrgetter("level")):
         if len(run := [*found]) >= CHILDREN:
-            # A rest between two parents would never get one of its own.
+            # Take all of them if the others would be too few for a parent. Those might never get one.
             children = run if len(run) < 2 * CHILDREN else run[:CHILDREN]
             places = [(place, child.id) for place, child in enumerate(children)]
             connection.executemany("UPDATE sections SET place = ? WHERE id = ?", places)
@@ -173,7 +173,7 @@ def grow_tree(connection: Connection) -> bool:
 
 
 def _fill(connection: Connection, parent: _Section) -> None:
-    """Write the next rows of a parent. Searches find young orders without it."""
+    """Write the next rows of a parent. It gets no young rows, since searches read those directly from level 0."""
     children = _children(connection, _ROOT, Blocks(parent.first, parent.last))
     (done,) = connection.execute("SELECT max(name) FROM postings WHERE section = ?", (parent.id,)).fetchone()
     sql = "SELECT name, row, ? FROM postings WHERE section = ? AND name > ? ORDER BY name"
@@ -196,7 +196,7 @@ def drop_sections_before(connection: Connection, first: int) -> None:
 
 
 def cut_sections(connection: Connection, last: int) -> None:
-    """The blocks after `last` have been removed. Others may get their numbers."""
+    """The blocks after `last` have been removed. New blocks may get the same numbers."""
     _drop(connection, "first > ?", last)
     connection.execute("UPDATE sections SET last = ?1 WHERE last > ?1", (last,))
 

@@ -155,10 +155,10 @@ def _first_order_id(items: list[bytes]) -> int | None:
     return next((head_of(item).number for item in items if kind_of(item) == ACCEPTED), None)
 
 
-def _in_blocks(items: list[bytes]) -> tuple[list[list[bytes]], list[bytes]]:
+def _in_blocks(items: list[bytes], size: int) -> tuple[list[list[bytes]], list[bytes]]:
     """Returns whole blocks, and the rest."""
     blocks, begin = [], 0
-    while (end := begin + ITEMS_PER_BLOCK) <= len(items):
+    while (end := begin + size) <= len(items):
         while end < len(items) and kind_of(items[end]) == ORDER_FILLED:
             end += 1  # It stays with its trade.
         blocks.append(items[begin:end])
@@ -187,11 +187,21 @@ class Reader(NamedTuple):
 class Store:
     """sqlite3.Error where the file cannot be used. Nothing was changed then."""
 
-    def __init__(self, path: Path | str, *, is_durable: bool = True, checkpoint_bytes: int = CHECKPOINT_BYTES) -> None:
+    def __init__(
+        self,
+        path: Path | str,
+        *,
+        is_durable: bool = True,
+        checkpoint_bytes: int = CHECKPOINT_BYTES,
+        like: Store | None = None,
+    ) -> None:
         """Open the file, or begin a new one. With `is_durable`, it survives a loss of power.
 
-        When SQLite's write-ahead file has `checkpoint_bytes`, it is written into the database.
+        When SQLite's write-ahead file has `checkpoint_bytes`, it is written into the database. A new file that is
+        `like` another store gets the same sizes of pages and blocks, so that the same items take no more room.
         """
+        self._large_up_to = 0 if like is None else like.last_large_index()
+        """Items up to this log index go into large blocks."""
         self._path = str(path)
         self._is_durable = is_durable
         # One thread uses it at a time, and not always the one that opened it.
@@ -199,25 +209,25 @@ class Store:
             self._path, isolation_level=None, timeout=_BUSY_MS / 1000, cached_statements=256, check_same_thread=False
         )
         try:
-            self._open(checkpoint_bytes)
+            self._open(checkpoint_bytes, _PAGE_BYTES if like is None else like.page_bytes)
         except BaseException:
             self._connection.close()
             raise
         self.begun: list[bytes] = []
         """The first items of the next entry, if a page from another node ended within it."""
 
-    def _open(self, checkpoint_bytes: int) -> None:
+    def _open(self, checkpoint_bytes: int, page_bytes: int) -> None:
         connection, version = self._connection, self._figure("user_version")
         if version not in (0, _VERSION):
             raise sqlite3.OperationalError(
                 f"this release does not know version {version} of the history; upgrade again, or move the file away "
                 "to get the history from other nodes"
             )
-        connection.execute(f"PRAGMA page_size={_PAGE_BYTES}")  # A file that exists keeps its own.
+        connection.execute(f"PRAGMA page_size={page_bytes}")  # A file that exists keeps its own.
         connection.executescript(
             f"PRAGMA auto_vacuum={_INCREMENTAL}; PRAGMA journal_mode=WAL; PRAGMA secure_delete=OFF;"
             f"PRAGMA synchronous={'NORMAL' if self._is_durable else 'OFF'}; PRAGMA cache_size=-{_CACHE_KIB};"
-            f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self._figure('page_size')};"
+            f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self.page_bytes};"
             f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION};"
             f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} COMMIT;"
         )
@@ -325,9 +335,14 @@ class Store:
 
     def _append(self, items: Sequence[bytes], state: _State) -> None:
         with self._changing(state):
-            if items:
-                blocks, rest = _in_blocks([*read_fresh(self._connection), *items])
-                self._add_blocks(blocks)
+            is_large = self.index < self._large_up_to
+            if items or is_large:
+                rest = [*read_fresh(self._connection), *items]
+                if is_large:
+                    rest = self._add_large_blocks(rest, state.extent.index)
+                if state.extent.index >= self._large_up_to:
+                    blocks, rest = _in_blocks(rest, ITEMS_PER_BLOCK)
+                    self._add_blocks(blocks)
                 self._replace_fresh(rest)
 
     def mark(self, index: int, digest: bytes) -> None:
@@ -370,7 +385,21 @@ class Store:
                 if self._first_block() <= newest.first + newest.block_count // 2:
                     sections.add_section(self._connection, newest)
                     self._is_packed = False
-        for symbol, candles in minutes.candles().items():
+        self._add_minutes(minutes.candles())
+
+    def _add_large_blocks(self, items: list[bytes], index: int) -> list[bytes]:
+        """The `items` end at `index`. Returns those that are in no block yet."""
+        count = bisect_right(items, self._large_up_to, key=lambda item: place_of(item).log_index)
+        blocks, rest = _in_blocks(items[:count], conversion.ITEMS_PER_LARGE_BLOCK)
+        if rest and index >= self._large_up_to:
+            blocks, rest = [*blocks, rest], []
+        for block in blocks:
+            conversion.add_large_block(self._connection, block, _first_order_id(block))
+            self._add_minutes(minutes_of(_trades_in(block)))
+        return rest + items[count:]
+
+    def _add_minutes(self, minutes: dict[str, list[Candle]]) -> None:
+        for symbol, candles in minutes.items():
             for length in KEPT:
                 self._add_candles(symbol, length, [*of_length(candles, length)])
 
@@ -379,7 +408,7 @@ class Store:
         sql = "SELECT last_trade_id FROM blocks WHERE number < ? ORDER BY number DESC LIMIT 1"
         (trade_id,) = self._connection.execute(sql, (postings.first + postings.block_count,)).fetchone() or (0,)
         # A file that an earlier release began has smaller pages. Two blocks are to fit into each.
-        level = _FASTEST if self._figure("page_size") >= _PAGE_BYTES else _SMALLER
+        level = _FASTEST if self.page_bytes >= _PAGE_BYTES else _SMALLER
         rows = []
         for number, items in enumerate(blocks, postings.first + postings.block_count):
             try:
@@ -421,6 +450,9 @@ class Store:
         """False while the file has blocks of an earlier release."""
         return not conversion.has_large_blocks(self._connection)
 
+    def last_large_index(self) -> int:
+        return conversion.last_large_index(self._connection)
+
     def convert(self) -> bool:
         """Replace the newest few large blocks by small ones. Returns whether these were the last."""
         with self._transaction() as connection:
@@ -429,7 +461,7 @@ class Store:
             for number, large in self._blocks(newest_large, LAST_LARGE_BLOCK, BLOCKS_CONVERTED_AT_ONCE):
                 conversion.forget_large_block(connection, number, large)
                 items[:0] = large
-            blocks, rest = _in_blocks(items)
+            blocks, rest = _in_blocks(items, ITEMS_PER_BLOCK)
             blocks += [rest] if rest else []
             sql = "SELECT min(?, ifnull(min(number), ?1)) FROM blocks WHERE number > ?"
             (end,) = connection.execute(sql, (FIRST_NEW_BLOCK, LAST_LARGE_BLOCK)).fetchone()
@@ -581,10 +613,22 @@ class Store:
 
     def size_bytes(self) -> int:
         """What the history takes of the file. The rest is free for what comes."""
-        return self.file_bytes() - self.spare_pages() * self._figure("page_size")
+        return self.file_bytes() - self.spare_pages() * self.page_bytes
+
+    def fresh_bytes(self) -> int:
+        (size,) = self._connection.execute("SELECT total(length(items)) FROM fresh").fetchone()
+        return int(size)
 
     def file_bytes(self) -> int:
-        return self._figure("page_count") * self._figure("page_size")
+        return self._figure("page_count") * self.page_bytes
+
+    @property
+    def page_bytes(self) -> int:
+        return self._figure("page_size")
+
+    def growth_bytes(self) -> int:
+        """An estimate of what the rest of the conversion adds."""
+        return conversion.growth_bytes(self._connection)
 
     def spare_pages(self) -> int:
         return self._figure("freelist_count")

@@ -20,6 +20,8 @@ _MINUTE_NS: Final[i64] = MINUTE_NS
 
 @final
 class _Minute:
+    __slots__ = ("bought", "close", "high", "low", "notional", "open", "start", "trade_count", "volume")
+
     def __init__(self, start: i64, price: int) -> None:
         self.start = start
         self.open = self.high = self.low = self.close = price
@@ -33,6 +35,8 @@ class _Minute:
 @final
 class Minutes:
     """Takes trades in the order in which they happened."""
+
+    __slots__ = ("_of_symbols",)
 
     def __init__(self) -> None:
         self._of_symbols: dict[str, list[_Minute]] = {}

@@ -12,6 +12,7 @@ import pytest
 
 from raftbook.file_names import HISTORY_NAME
 from raftbook.history import store as store_module
+from raftbook.history.conversion import ADDED_PAGES
 from raftbook.history.extent import Extent, Span
 from raftbook.history.messages import (
     AgreedTime,
@@ -177,10 +178,15 @@ def test_a_conversion_waits_for_room_and_removes_nothing(tmp_path, played, peer,
     monkeypatch.setattr("shutil.disk_usage", lambda _folder: disk)
     with history(tmp_path, most_bytes=1 << 20 if lacking == "limit" else 1 << 30) as node:
         node.say(Confirmed(node.hear(Found)))
-        assert "waits for room" in node.hear(Notice).event
+        notice = node.hear(Notice)
+        assert "waits for room" in notice.event
         assert_same(node, peer)
         if lacking == "disk":
-            disk.free = 1 << 40
+            disk.free = notice.details["free_bytes"] + (1 << 20)
+            assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
+    if lacking == "limit":
+        with history(tmp_path, most_bytes=notice.details["max_bytes"] + (1 << 17)) as node:
+            node.say(Confirmed(node.hear(Found)))
             assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
 
 
@@ -403,13 +409,65 @@ def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
     with history(tmp_path, most_bytes=most_bytes) as node:
         node.say(Confirmed(node.hear(Found)))
         give_up_at = time.monotonic() + 30
-        while size_of(tmp_path) > most_bytes:
+        while size_of(tmp_path) > most_bytes + is_of_earlier_release * (most_bytes // 4 + ADDED_PAGES * 1_024):
             assert time.monotonic() < give_up_at
             node.ask(FindExtent(), Extent)
         page = node.ask(Find("trades", 100_000), Page)
     kept = [encode_event(trade) for trade in busy.trades if trade.log_index >= page.complete_from]
     assert len(kept) > 100
     assert [answer.item for answer in page.answers][-len(kept) :] == kept
+
+
+@pytest.fixture(scope="module")
+def whole(busy, tmp_path_factory):
+    with contextlib.closing(Store(tmp_path_factory.mktemp("whole") / HISTORY_NAME, is_durable=False)) as store:
+        store.add(busy.index, busy.items())
+        yield store
+
+
+@pytest.mark.parametrize("case", ["full", "full and too long", "full with a gap", "new trades fit"])
+def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, whole, case, monkeypatch):
+    monkeypatch.setattr("raftbook.history.limits.CONVERSION_STEP_BYTES", 0)
+    per_block = len(busy.items()) // 2 - 10  # So a copy has many more fresh items for a while than the file has.
+    monkeypatch.setattr("raftbook.history.conversion.ITEMS_PER_LARGE_BLOCK", per_block)
+    monkeypatch.setattr("raftbook.history.questions.PAGE_ITEMS", 400)
+    path, end = tmp_path / HISTORY_NAME, busy.index - 300 * (case == "new trades fit")
+    write_earlier_file(path, busy.items(end), end, items_per_block=per_block)
+    most_bytes = path.stat().st_size * (2 if case == "new trades fit" else 1)
+    with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as earlier:
+        if case == "full and too long":
+            earlier.executescript(f"CREATE TABLE gone AS SELECT zeroblob({most_bytes}); DROP TABLE gone")
+        elif case == "full with a gap":
+            earlier.execute("UPDATE state SET complete_from = 201")
+    with history(tmp_path, most_bytes=most_bytes) as node:
+        node.say(Confirmed(node.hear(Found)))
+        assert "waits for room" in node.hear(Notice).event
+        if case == "new trades fit":
+            node.say(told_of(busy, end, busy.index))
+        elif case == "full with a gap":
+            supply_until_filled(node, whole)
+        give_up_at = time.monotonic() + 30
+        while path.stat().st_size > most_bytes + ADDED_PAGES * 1_024:
+            assert time.monotonic() < give_up_at
+            node.ask(FindExtent(), Extent)
+        assert_same(node, whole)
+
+
+def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monkeypatch):
+    copy, begun = tmp_path / "copy.sqlite", []
+
+    def usage(_folder):
+        begun.append(copy.exists())
+        return SimpleNamespace(free=0 if begun[-1] else 1 << 40)
+
+    monkeypatch.setattr("shutil.disk_usage", usage)
+    with history(tmp_path, room_bytes=1) as node:
+        node.say(told_of(played, 100, played.index))
+        refuse(node, node.hear(Missing))
+        node.say(Supply(node.hear(Missing), Items(0, 100, 0, NOTHING)))
+        node.hear(Missing)
+        assert node.ask(FindExtent(), Extent) == Extent(played.index, 0, (Span(0, 100),))
+    assert any(begun)
 
 
 @pytest.mark.parametrize("items_per_block", [24, 100_000])

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 from msgspec.structs import replace
 
 from raftbook.config.cluster_file import load_config
 from raftbook.errors import ConfigError, DamagedLogError, DataFolderError, StorageError
 from raftbook.file_names import HISTORY_PATH
+from raftbook.history.questions import FindItems
+from raftbook.history.store import Store, decompress
 from raftbook.maintenance.repair import set_aside, vote_alone
 from raftbook.maintenance.restore import Backup, restore_for_practice, restore_same_cluster
 from raftbook.member.storage_folder import StorageFolder
@@ -19,7 +23,10 @@ from raftbook.replication.network.binding import encode_cluster_id
 from raftbook.replication.network.messages import Binding
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL
+from tests.history.earlier_file import write_earlier_file
+from tests.history.played import Played
 from tests.offline.written_node import ACME, N1, WrittenNode, fingerprint, write_history
+from tests.support.direct_history import answered
 
 OLD_ID = "0" * 32
 THREE = load_config("local-3", {})
@@ -60,6 +67,19 @@ def test_every_node_gets_the_same_log_and_the_same_new_id(backup, tmp_path):
         assert (tmp_path / node_id / HISTORY_PATH).read_bytes() == (backup.folder / HISTORY_PATH).read_bytes()
     assert logs[0] == logs[1]
     assert fingerprint(backup.folder) == before
+
+
+@pytest.mark.usefixtures("backup")
+def test_the_history_of_an_earlier_release_is_restored_whole(tmp_path):
+    old, items = tmp_path / "old" / "n1", Played(seed=3, entries=21).items()
+    (old / HISTORY_PATH).unlink()
+    write_earlier_file(old / HISTORY_PATH, items, 22, items_per_block=5)
+    create_backup(old, tmp_path / "earlier", *N1)
+    restore_same_cluster(Backup.open(tmp_path / "earlier"), THREE, "n2", tmp_path)
+    with closing(Store(tmp_path / "n2" / HISTORY_PATH, is_durable=False)) as store:
+        assert not store.is_converted
+        page = answered(store, FindItems(0, 22))
+    assert (page.complete_from, page.through, decompress(page.items, page.item_count)) == (0, 22, items)
 
 
 def test_another_backup_gives_another_id(backup, tmp_path):
