@@ -26,9 +26,9 @@ BYTES: Final = 0x40
 TEXT: Final = 0x60
 ARRAY: Final = 0x80
 
-HEAD_SIZES: Final = ([1] * 24 + [2, 3, 5, 9] + [1] * 4) * 8
-"""The size of the head of an item, by its first byte."""
-SHORT_TEXT_SIZES: Final = [1 + first - TEXT if TEXT <= first < TEXT + 24 else 0 for first in range(256)]
+HEAD_SIZES: Final = bytes([1] * 24 + [2, 3, 5, 9] + [1] * 4) * 8
+"""The size of the head of an item, by its first byte. Compiled, tables of bytes are read without a call."""
+SHORT_TEXT_SIZES: Final = bytes([1 + first - TEXT if TEXT <= first < TEXT + 24 else 0 for first in range(256)])
 """The size of a text of less than 24 bytes with its head, by its first byte. It is 0 for all other items."""
 
 

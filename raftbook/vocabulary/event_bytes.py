@@ -170,7 +170,7 @@ def write_malformed(out: BytesWriter, command: Malformed) -> None:
 
 # --- Single fields, read where they stand ----------------------------------------------------------------------------
 
-_SIZES: Final = [1] * 0xA0 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32
+_SIZES: Final = bytes([1] * 0xA0 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
 """The size of a number, a word or a short text, by its first byte. It is 0 for a longer text."""
 
 
