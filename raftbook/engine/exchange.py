@@ -477,6 +477,8 @@ class Exchange(State):
         open_only: bool = True,
     ) -> list[OrderState]:
         """The orders that meet all conditions, in order-id order. Costs what `iterate_orders` costs for all of them."""
+        if side is not None and side not in tuple(Side):
+            raise TypeError(f"side must be BUY or SELL, not {side!r}")
         return list(self.iterate_orders(account, symbol, side, _LIVE if open_only else tuple(OrderStatus)))
 
     def iterate_orders(

@@ -256,3 +256,8 @@ def test_an_outcome_stays_as_it_was_and_can_be_copied(exchange):
     for one in (pickle.loads(pickle.dumps(outcome)), copy.deepcopy(outcome), outcome):
         assert repr(one) == "<Outcome open, order 2, 5 filled, 2 open, 1 trade>"
         assert (one.events, one.trades, one.reason) == (outcome.events, outcome.trades, None)
+
+
+def test_orders_are_not_searched_for_a_side_that_is_text():
+    with pytest.raises(TypeError):
+        Exchange().orders(side="sell")
