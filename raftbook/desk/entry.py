@@ -277,7 +277,23 @@ class OrderEntry:
             self._alarm.set(soonest, self._give_up)
 
 
-def _wake(requests: Sequence[Request]) -> None:
+async def awaited(
+    enter: Callable[[Sequence[Request]], None], caller: Caller, command: Command, wait_s: float
+) -> Report:
+    """Enters one command, and returns its report. Its answer must go to `wake`. Raises RaftbookError."""
+    caller.has_submitted = True
+    answered = asyncio.get_running_loop().create_future()
+    request = Request(command, wait_s, answered)
+    request.caller = caller
+    enter([request])
+    await answered
+    report = request.report
+    if not isinstance(report, Report):
+        raise request.take_problem()
+    return report
+
+
+def wake(requests: Sequence[Request]) -> None:
     for request in requests:
         answered = cast("asyncio.Future[None]", request.label)
         if not answered.done():  # Its task may have been canceled.
@@ -290,7 +306,7 @@ class RequestEntry:
 
     def __init__(self, service: NodeService, nobody: Caller) -> None:
         self._service = service
-        self._shared = OrderEntry(service, nobody, _wake)
+        self._shared = OrderEntry(service, nobody, wake)
 
     async def submit(
         self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
@@ -307,12 +323,4 @@ class RequestEntry:
             self._shared.hand_over()  # Earlier requests go first.
             return await _submit_together(self._service, caller, commands, wait_s, when_joined)
         when_joined()
-        answered = asyncio.get_running_loop().create_future()
-        request = Request(commands[0], wait_s, answered)
-        request.caller = caller
-        self._shared.enter([request])
-        await answered
-        report = request.report
-        if not isinstance(report, Report):
-            raise request.take_problem()
-        return [report]
+        return [await awaited(self._shared.enter, caller, commands[0], wait_s)]

@@ -279,3 +279,23 @@ async def test_orders_and_other_requests_share_the_limit_of_a_connection():
 @pytest.mark.parametrize("written", ["7", "-7", "0", "-0", "1.50", "1e2", "true", "[1]", "9" * 30, "9" * 5000], ids=len)
 def test_a_parameter_that_is_no_text_stays_as_it_was_written(written):
     assert texts_of(Raw(f'{{"a": "\\u0041", "b": {written}}}'.encode())) == {"a": "A", "b": written}
+
+
+@pytest.mark.parametrize("is_joining", [False, True])
+@pytest.mark.parametrize("turns", range(4))
+async def test_a_cancel_never_overtakes_its_order_whichever_of_them_has_a_task(alice, keyed_service, is_joining, turns):
+    if is_joining:
+        keyed_service.joined.clear()
+    for number in range(12):
+        name = f"a{number}"
+        order = ("order.place", alice.signed(**ORDER, quantity="1", newClientOrderId=name))
+        cancel = ("order.cancel", alice.signed(symbol="SPOT", origClientOrderId=name))
+        for place, (method, parameters) in enumerate((order, cancel)):
+            if number >> place & 1:
+                await alice.say("ping")
+            await alice.say(method, **parameters)
+            for _ in range(turns):
+                await asyncio.sleep(0)
+    keyed_service.joined.set()
+    assert {(await alice.hear())["status"] for _ in range(12 * 3)} == {200}
+    assert keyed_service.state.exchange.orders("alice") == []

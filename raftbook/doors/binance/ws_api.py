@@ -16,11 +16,12 @@ from starlette.types import Scope
 
 from raftbook.desk.caller import Caller
 from raftbook.desk.desk import SubscriptionOptions
+from raftbook.desk.entry import awaited
 from raftbook.desk.feeds.outlet import FELL_BEHIND
 from raftbook.desk.request import Request
 from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.common.backend import Backend
-from raftbook.doors.binance.common.calls import NUMBER, Signer
+from raftbook.doors.binance.common.calls import NUMBER, TIMEOUT_S, Signer
 from raftbook.doors.binance.common.errors import MALFORMED, UNREAD, UNSUPPORTED, BinanceError
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.websocket import Message, MessageSession
@@ -29,6 +30,8 @@ from raftbook.errors import ProblemError
 from raftbook.json_format import Json
 from raftbook.server.conversation import Socket
 from raftbook.server.formats.frames import Encoding
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import Role
 
 PATH: Final = "/ws-api/v3"
@@ -52,7 +55,9 @@ class ApiSession(MessageSession):
         self._listening: dict[int, _Listening] = {}
         self._subscription_count = 0
         self._reading: WeakSet[asyncio.Task[object]] = WeakSet()
-        """The tasks among them that change nothing. They end with the connection, and so do their searches."""
+        """The tasks that change nothing. They end with the connection, and so do their searches."""
+        self._submitting: WeakSet[asyncio.Task[object]] = WeakSet()
+        """The tasks that need the visit for their reports. A second command may depend on the first."""
         if backend.desk.keys is not None:
             backend.desk.keys.watch(self)
 
@@ -69,6 +74,8 @@ class ApiSession(MessageSession):
         self._listening.clear()
         for task in self._reading:
             task.cancel()
+        if submitting := [task for task in self._submitting if not task.done()]:
+            await asyncio.wait(submitting)
         await super().closed()
 
     # Requests.
@@ -117,11 +124,17 @@ class ApiSession(MessageSession):
         if request is not None:
             if request.method == "GET":
                 self._reading.add(cast("asyncio.Task[object]", asyncio.current_task()))
-            return Raw(await self._backend.answer(request, given, caller, signer))
+            return Raw(await self._backend.answer(request, given, caller, signer, self._submit))
         assert own is not None
         if not given.keys() <= {own.parameter}:
             raise BinanceError(UNREAD)
         return await own.handle(self, signer, given.get(own.parameter))
+
+    async def _submit(self, caller: Caller, command: Command) -> Report:
+        if not self._socket.is_open:
+            return (await self._backend.desk.submit(caller, [command], TIMEOUT_S))[0]
+        self._submitting.add(cast("asyncio.Task[object]", asyncio.current_task()))
+        return await awaited(self._visit.enter, caller, command, TIMEOUT_S)
 
     def _refuse_malformed(self, _: Exception) -> None:
         self._requests.refuse(None, BinanceError(MALFORMED, "method"), None)

@@ -2,19 +2,20 @@
 
 `order.place` and `order.cancel` take the desk's short way, without a task, a future or a timer. Every other request has
 a task, which begins in the next turn of the loop. Requests must begin in their order, so an order that comes before
-that turn gets a task too.
+that turn gets a task too. With or without a task, all commands enter through the connection's visit, in one queue.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Sequence
-from typing import Any, Final, cast, final
+from typing import Any, Final, final
 
 import msgspec
 from msgspec import Raw
 
 from raftbook.desk.caller import Caller
+from raftbook.desk.entry import wake
 from raftbook.desk.feeds.outlet import Outlet
 from raftbook.desk.request import Request
 from raftbook.doors.binance.common.backend import Backend
@@ -145,8 +146,11 @@ class OpenRequests:
 
     def answer_orders(self, requests: Sequence[Request]) -> None:
         for request in requests:
+            if not isinstance(request.label, _Order):
+                wake([request])
+                continue
             self._order_count -= 1
-            order, report = cast("_Order", request.label), request.report
+            order, report = request.label, request.report
             if not isinstance(report, Report):
                 self.refuse(order.message_id, request.take_problem(), order.shows_limits)
                 continue

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
-from raftbook.doors.binance.common.calls import Call, Counts, Request, Signer
+from raftbook.doors.binance.common.calls import Call, Counts, Request, Signer, Submit
 from raftbook.doors.binance.common.keys import Signatures
 from raftbook.server.formats.media_types import JSON
 
@@ -24,7 +24,16 @@ class Backend:
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
         return Call(self.desk, caller, request.read(given), self.order_counts, signer)
 
-    async def answer(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> bytes:
+    async def answer(
+        self,
+        request: Request,
+        given: dict[str, str],
+        caller: Caller,
+        signer: Signer | None,
+        submit: Submit | None = None,
+    ) -> bytes:
         """The answer as JSON. Raises BinanceError or RaftbookError."""
-        document = await request.handle(self.call(request, given, caller, signer))
+        call = self.call(request, given, caller, signer)
+        call.submit = submit
+        document = await request.handle(call)
         return await self.desk.encoded(caller, document, JSON)

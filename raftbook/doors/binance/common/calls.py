@@ -25,6 +25,8 @@ from raftbook.doors.binance.common.errors import (
 )
 from raftbook.engine.exchange import Exchange
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
 
@@ -77,6 +79,9 @@ class Counts:
         return self._counts.get(name, 0)
 
 
+Submit = Callable[[Caller, Command], Awaitable[Report]]
+
+
 @final
 class Call:
     """A request with the values of its parameters by name: what was sent, the default, or None."""
@@ -91,6 +96,8 @@ class Call:
         """How many orders each account has sent."""
         self.signer = signer
         """Who sent it, if the request needs a key."""
+        self.submit: Submit | None = None
+        """Enters a command after the earlier ones of its connection. None if the request came by itself."""
 
     @property
     def reads(self) -> Reads:

@@ -234,7 +234,10 @@ async def amend(call: Call) -> Json:
 
 async def execute(call: Call, command: NewOrder | CancelOrder | CancelAll | ReplaceOrder) -> Execution:
     """Submits a command of the signer. Raises for what the exchange refuses."""
-    (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
+    if call.submit is None:
+        (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
+    else:
+        report = await call.submit(call.caller, command)
     execution = execution_of(report)
     if not execution.accepted:
         raise BinanceError(refusal_in(execution))
