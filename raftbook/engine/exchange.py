@@ -83,6 +83,7 @@ from raftbook.vocabulary.types import (
     NO_ORIGIN,
     OrderStatus,
     Reason,
+    Side,
     TimeInForce,
 )
 
@@ -96,7 +97,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.events import Indication, OrderState
     from raftbook.vocabulary.records import AssetRecord, BalanceRecord
     from raftbook.vocabulary.snapshot_rows import PlainValue
-    from raftbook.vocabulary.types import Side, TradingStatus
+    from raftbook.vocabulary.types import TradingStatus
 
 _LIVE: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
 _GTC: Final = TimeInForce.GTC
