@@ -153,17 +153,17 @@ def test_what_the_node_refuses_is_told(node):
 
 def test_a_key_whose_first_answer_was_lost_is_created_all_the_same(node, monkeypatch):
     """The client sends the command again, and hears that the key exists: it is this one."""
-    submit = node.submit
+    take = node._take
     lost = []
 
-    async def lose_the_first_answer(commands, *, wait_s):
-        reports = await submit(commands, wait_s=wait_s)
+    def lose_the_first_answer(commands, encoded):
+        first_sequence = take(commands, encoded)
         if not lost:
-            lost.append(reports)
+            lost.append(first_sequence)
             raise BusyError("the answer is lost", retry_after_s=0.01)
-        return reports
+        return first_sequence
 
-    monkeypatch.setattr(node, "submit", lose_the_first_answer)
+    monkeypatch.setattr(node, "_take", lose_the_first_answer)
     made = told(run("create", "desk", "--role", "read", node=node))
     assert lost
     assert made["key_id"] in node.state.exchange.api_keys.records

@@ -147,13 +147,13 @@ async def test_an_order_whose_node_dies_over_it_is_sent_again_and_executed_once(
 async def test_both_copies_carry_the_same_time(client, nodes):
     await client.book("ACME")
     entered = []
-    submit = nodes.service.submit
+    take = nodes.service._take
 
-    async def noted(commands, *, wait_s):
+    def noted(commands, encoded):
         entered.extend(commands)
-        return await submit(commands, wait_s=wait_s)
+        return take(commands, encoded)
 
-    nodes.service.submit = noted
+    nodes.service._take = noted
     nodes.service.stall()
     before = nodes.service.log_time_now
     answering = asyncio.create_task(client.submit(new("a1")))
