@@ -11,9 +11,13 @@ from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.support.documented_commands import reader, steps_of
 
 PAGES = {
-    ("docs/quick-start.md", "docs/python-client.md", "docs/reference/websocket.md", "docs/order-files.md"): (
-        "for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"
-    ),
+    (
+        "docs/quick-start.md",
+        "docs/python-client.md",
+        "docs/reference/websocket.md",
+        "docs/reference/binary.md",
+        "docs/order-files.md",
+    ): ("for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"),
     ("docs/money.md", "docs/binance/index.md"): "curl -sf http://127.0.0.1:8101/readyz",
 }
 """Those of one row are read one after the other, by the same reader. The command succeeds when the nodes are ready."""
