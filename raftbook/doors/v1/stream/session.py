@@ -36,6 +36,7 @@ from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
 from raftbook.json_format import OPERATIONS, Json
 from raftbook.server.conversation import Socket, Upgrade, is_handshake
 from raftbook.server.formats.frames import Encoding
+from raftbook.server.formats.headers import list_header_of
 from raftbook.server.formats.problems import problem_json, problem_of, problem_response, unexpected
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -60,7 +61,7 @@ class Stream:
         caller, keys = caller_of(request.scope), self.desk.keys
         if keys is not None and (record := await key_in_headers(keys, request, self.desk.limits.max_body_bytes)):
             caller.sign_in_connection(record)
-        offered = ",".join(request.headers.getlist(_SUBPROTOCOL_HEADER)).split(",")
+        offered = list_header_of(request.scope, _SUBPROTOCOL_HEADER.lower().encode()).split(",")
         is_binary = isinstance(self.desk, NodeDesk) and SUBPROTOCOL in map(str.strip, offered)
         return Upgrade(partial(_Session, self, caller, is_binary=is_binary), _BINARY_HEADERS if is_binary else None)
 
