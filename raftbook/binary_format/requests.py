@@ -19,7 +19,7 @@ _MAX_BYTES: Final = (64 << 10) - 3
 @final
 @mypyc_attr(acyclic=True)
 class RawRequest:
-    """`wait_ms` is NONE for the node's default. The command has not been checked."""
+    """A request whose command is not checked yet. If the client has sent no `wait_ms`, it has the value NONE."""
 
     __slots__ = ("command", "request_id", "wait_ms")
 

@@ -35,7 +35,7 @@ _BLOCKED_S: Final = 0.05
 _NEVER: Final = float("inf")
 
 _Answer: TypeAlias = "asyncio.Future[dict[str, object] | str]"
-"""Gets the node's message, or the reason why there is none."""
+"""Its result is the node's answer, or a text that says why no answer came."""
 
 
 class OrderLines:

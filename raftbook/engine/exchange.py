@@ -237,7 +237,7 @@ class Exchange(State):
         return self._call()
 
     def submit(self, command: Command | object) -> Outcome:
-        """Execute any command, such as a stop order or a Deposit. As in `apply`, a field of a wrong type is refused."""
+        """Execute any command, such as a stop order or a Deposit. Its fields are converted or refused as in `apply`."""
         if not isinstance(command, Command):
             raise TypeError(f"command must be a command, such as a NewOrder, not {ascii(command)[:60]}")
         self.journal.begin_call(0)

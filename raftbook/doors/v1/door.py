@@ -102,9 +102,8 @@ class _Router:
         except RaftbookError as error:
             response = problem_response(problem_of(error))
         except ClientDisconnect:
-            response = Response(
-                status_code=400
-            )  # Its request was not complete. Nothing was done, and nobody reads this.
+            # The request was not complete, so nothing was done. Nobody reads this answer.
+            response = Response(status_code=400)
         except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
             response = problem_response(unexpected(error, method=scope["method"], path=scope["path"]))
         await response(scope, receive, send)
