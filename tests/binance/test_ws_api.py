@@ -299,3 +299,17 @@ async def test_a_cancel_never_overtakes_its_order_whichever_of_them_has_a_task(a
     keyed_service.joined.set()
     assert {(await alice.hear())["status"] for _ in range(12 * 3)} == {200}
     assert keyed_service.state.exchange.orders("alice") == []
+
+
+async def test_a_cancel_replace_enters_its_new_order_although_the_client_has_gone(url, service, node):
+    async with open_ws(url, service, "alice") as client:
+        await client.done("order.place", **client.signed(**ORDER, quantity="1", newClientOrderId="old"))
+        service.stall()
+        taken = service.taken
+        names = {"cancelOrigClientOrderId": "old", "newClientOrderId": "new", "cancelReplaceMode": "STOP_ON_FAILURE"}
+        await client.say("order.cancelReplace", **client.signed(**ORDER, quantity="2", **names))
+        await service.has_taken(taken + 1)
+    await asyncio.sleep(0.1)
+    service.resume()
+    await asyncio.sleep(0.1)
+    assert [order.client_order_id for order in service.state.exchange.orders("alice")] == ["new"]

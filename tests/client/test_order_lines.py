@@ -164,3 +164,17 @@ async def test_the_errors_about_a_key_are_those_of_http():
         with pytest.raises(ProblemError) as caught:
             await client.submit(new("a9"))
         assert caught.value.code == "key_revoked"
+
+
+async def test_binary_reports_move_a_slow_clock_forward(trader, ways, nodes):
+    nodes.service.pass_time(3600 * 10**9)
+    reports = [await trader.submit(order) for order in numbered(2)]
+    assert [report.get("reason") for report in reports] == ["submission_expired", None]
+    assert ways == ["binary"] * 2
+
+
+async def test_binary_reports_put_a_fast_clock_back(trader, ways, nodes):
+    trader._http.clock.has_passed(nodes.service.log_time_now + 3600 * 10**9)
+    await trader.submit(new("a1"))
+    assert ways == ["binary"]
+    assert trader.log_time_now < nodes.service.log_time_now + 1800 * 10**9
