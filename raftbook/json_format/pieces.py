@@ -6,11 +6,14 @@ from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter, read_i32_le, read_i64_le, write_i32_le
 
+from raftbook.engine import is_compiled
 from raftbook.vocabulary.types import MAX_DECIMALS
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+IS_COMPILED: Final = is_compiled()
+"""Compiled code is faster if it handles text as integers. Plain Python is faster with slices and formats."""
 _WHOLE: Final = [b"%d" % number for number in range(10_000)]
 _FOUR_DIGITS: Final = b"".join([b"%04d" % number for number in range(10_000)]) + b"000"
 """Four bytes can be read from the last digit on too."""
@@ -27,6 +30,8 @@ def write_whole(out: BytesWriter, number: i64) -> None:
         out.append(digit)
     elif number < 10_000:
         out.write(_WHOLE[number])
+    elif not IS_COMPILED:
+        out.write(b"%d" % number)
     else:
         above = number // 10_000
         if above < 10_000:
@@ -38,6 +43,9 @@ def write_whole(out: BytesWriter, number: i64) -> None:
 
 def _write_digits(out: BytesWriter, number: i64, digits: i64) -> None:
     """Exactly so many digits."""
+    if not IS_COMPILED:
+        out.write(b"%0*d" % (digits, number))
+        return
     if digits > 4:
         above = number // 10_000
         _write_digits(out, above, digits - 4)
@@ -89,7 +97,7 @@ class Piece:
 
     def stands_at(self, raw: bytes, at: i64) -> bool:
         """Whether its bytes begin there. Compiled, two integers are compared in a fifth of the time of a slice."""
-        if self.size > 16 or at + 16 > len(raw):
+        if not IS_COMPILED or self.size > 16 or at + 16 > len(raw):
             return raw[at : at + self.size] == self._raw
         return (
             read_i64_le(raw, at) & self._first_mask == self._first

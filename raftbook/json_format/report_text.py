@@ -12,7 +12,7 @@ import msgspec
 from librt.strings import BytesWriter, read_i32_be, read_i64_be, read_i64_le, write_i64_le
 
 from raftbook.json_format.numbers import average_units, decimal_text
-from raftbook.json_format.pieces import NO_PIECE, Piece, escaped, write_decimal, write_whole
+from raftbook.json_format.pieces import IS_COMPILED, NO_PIECE, Piece, escaped, write_decimal, write_whole
 from raftbook.json_format.shapes import (
     ANY_INTEGER,
     AVERAGED,
@@ -217,7 +217,7 @@ class EventText:
         size = self._text_size()
         raw, begin = self.raw, self.at
         self.at = begin + size
-        if size <= 16 and begin + 16 <= len(raw):  # Compiled, this takes a third of the time of a slice.
+        if IS_COMPILED and size <= 16 and begin + 16 <= len(raw):
             write_i64_le(out, read_i64_le(raw, begin))
             write_i64_le(out, read_i64_le(raw, begin + 8))
             out.truncate(len(out) - 16 + size)

@@ -430,7 +430,8 @@ class PriceLevel:
         self.quantity += shown
         self.hidden_quantity += hidden
         self.order_count += 1
-        self._record(order, shown, shown)
+        if self.recorder.is_on:
+            self.recorder.record(order.order_id, self.rank, shown, shown, self.quantity, self.order_count)
         if order.fees is not None:
             order.hold()
 
@@ -453,7 +454,8 @@ class PriceLevel:
         self.quantity -= shown
         self.hidden_quantity -= hidden
         self.order_count -= 1
-        self._record(order, NONE, -shown)
+        if self.recorder.is_on:
+            self.recorder.record(order.order_id, self.rank, NONE, -shown, self.quantity, self.order_count)
         if order.held != 0:
             order.release()
 
@@ -465,7 +467,7 @@ class PriceLevel:
     def trade(self, order: Order, quantity: int) -> None:
         """An order of the queue has traded so much of what it showed. Call this after `Order.fill`."""
         self.quantity -= quantity
-        self._record(order, order.leaves_quantity - order.hidden_quantity, -quantity)
+        self._record_fall(order, quantity)
 
     def reduce(self, order: Order, quantity: i64) -> None:
         """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
@@ -481,13 +483,14 @@ class PriceLevel:
         self.quantity -= shown
         self.hidden_quantity -= hidden
         if shown != 0:
-            self._record(order, order.leaves_quantity - order.hidden_quantity, -shown)
+            self._record_fall(order, shown)
         if order.fees is not None:
             order.hold()
 
-    def _record(self, order: Order, shown: i64, change: i64) -> None:
+    def _record_fall(self, order: Order, quantity: i64) -> None:
         if self.recorder.is_on:
-            self.recorder.record(order.order_id, self.rank, shown, change, self.quantity, self.order_count)
+            shown = order.leaves_quantity - order.hidden_quantity
+            self.recorder.record(order.order_id, self.rank, shown, -quantity, self.quantity, self.order_count)
 
     def refresh(self, order: Order) -> None:
         """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""
