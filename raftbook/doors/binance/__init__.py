@@ -11,7 +11,7 @@ It only translates: commands, events, history and limits are those of /v1. The e
     handlers/requests   every request, declared once; market, orders and account have their handlers
     common/calls        what a declaration consists of, and what a handler gets
     common/keys         who sent a signed request
-    common/shapes       instruments, orders and trades as Binance shows them
+    common/shapes       orders and fills as Binance shows them; market_shapes has instruments, trades and tickers
     common/order_text   the answers to new orders and cancels, written straight as JSON
     common/errors       errors with Binance's codes and texts
     common/backend      what requests over HTTP and over WebSockets share

@@ -17,7 +17,8 @@ from raftbook.desk.caller import Caller, Rules
 from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.binance.common.calls import Call, is_listed
-from raftbook.doors.binance.common.shapes import MILLISECOND_NS, aggregate_trade_to_json, candle_to_json
+from raftbook.doors.binance.common.market_shapes import aggregate_trade_to_json, candle_to_json
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.handlers.market import day_tickers, every_candle, klines
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.feed import Feed

@@ -21,7 +21,7 @@ from raftbook.desk.request import Request
 from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.binance.common.calls import FLAG, TIMEOUT_S, Signer
 from raftbook.doors.binance.common.errors import MALFORMED, BinanceError, Fault, fault_of
-from raftbook.doors.binance.common.shapes import rate_limits_to_json
+from raftbook.doors.binance.common.market_shapes import rate_limits_to_json
 from raftbook.doors.binance.handlers.orders import Submission, execution_of, read_cancel, read_order, refusal_in
 from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.binance.websocket import Message

@@ -10,10 +10,11 @@ from functools import reduce
 from itertools import islice
 from typing import Any, Final, Literal
 
-from raftbook.doors.binance.common import shapes
+from raftbook.doors.binance.common import market_shapes
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed, no_such_symbol
 from raftbook.doors.binance.common.errors import BAD_COMBINATION, INVALID_INTERVAL, BinanceError
-from raftbook.doors.binance.common.shapes import MILLISECOND_NS, candle_to_json, flat_candle
+from raftbook.doors.binance.common.market_shapes import candle_to_json, flat_candle
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.history.questions import Answer, Candles, Days, Find, FindCandles, FindDays, Page
@@ -50,16 +51,16 @@ async def exchange_info(call: Call) -> Json:
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
     if values["symbolStatus"] is not None:
-        listed = [one for one in listed if shapes.STATUSES[statuses[one.symbol]] == values["symbolStatus"]]
+        listed = [one for one in listed if market_shapes.STATUSES[statuses[one.symbol]] == values["symbolStatus"]]
     has_sets = values["showPermissionSets"] is not False
 
     def write(instrument: Instrument) -> Json:
-        return shapes.instrument_to_json(instrument, statuses[instrument.symbol], has_permission_sets=has_sets)
+        return market_shapes.instrument_to_json(instrument, statuses[instrument.symbol], has_permission_sets=has_sets)
 
     return {
         "timezone": "UTC",
         "serverTime": call.reads.log_time_now // MILLISECOND_NS,
-        "rateLimits": shapes.rate_limits_to_json(call.reads.config.address_requests_per_s),
+        "rateLimits": market_shapes.rate_limits_to_json(call.reads.config.address_requests_per_s),
         "exchangeFilters": [],
         "symbols": Items(listed, write),
     }
@@ -94,7 +95,7 @@ async def depth(call: Call) -> Json:
         sequence = exchange.books[instrument.symbol].sequence
 
     def write(level: tuple[int, int]) -> list[str]:
-        return shapes.level_to_json(level, instrument)
+        return market_shapes.level_to_json(level, instrument)
 
     return {"lastUpdateId": sequence, "bids": Items(bids, write), "asks": Items(asks, write)}
 
@@ -128,7 +129,7 @@ def _of_each(
 def _best_prices(instrument: Instrument, book: OrderBook) -> Json:
     def best(side: BookSide) -> list[str]:
         level = side.best
-        return shapes.level_to_json((0, 0) if level is None else (level.price, level.quantity), instrument)
+        return market_shapes.level_to_json((0, 0) if level is None else (level.price, level.quantity), instrument)
 
     (bid_price, bid_quantity), (ask_price, ask_quantity) = best(book.bids), best(book.asks)
     prices = {"bidPrice": bid_price, "bidQty": bid_quantity, "askPrice": ask_price, "askQty": ask_quantity}
@@ -145,10 +146,10 @@ async def day_tickers(call: Call) -> Json | Items:
     def write(instrument: Instrument, book: OrderBook) -> Json:
         _, day, before = days[instrument.symbol]
         trades = [] if day is None else book.trades[-min(day.trade_count, TRADES_KEPT) :]
-        day = day or shapes.flat_candle(now, book.last_price or 0)
-        document = shapes.day_to_json(day, trades, instrument, now)
+        day = day or market_shapes.flat_candle(now, book.last_price or 0)
+        document = market_shapes.day_to_json(day, trades, instrument, now)
         if is_full:
-            document |= shapes.change_to_json(day, 0 if before is None else before.close, trades, instrument)
+            document |= market_shapes.change_to_json(day, 0 if before is None else before.close, trades, instrument)
             document |= _best_prices(instrument, book)
         return document
 
@@ -159,11 +160,11 @@ async def day_tickers(call: Call) -> Json | Items:
 
 
 async def trades(call: Call) -> Items:
-    return await _trades(call, shapes.trade_to_json)
+    return await _trades(call, market_shapes.trade_to_json)
 
 
 async def aggregate_trades(call: Call) -> Items:
-    return await _trades(call, shapes.aggregate_trade_to_json)
+    return await _trades(call, market_shapes.aggregate_trade_to_json)
 
 
 async def _trades(call: Call, write: Callable[[Trade, Instrument], Json]) -> Items:
