@@ -3,7 +3,7 @@
 Such a file has blocks of 4,096 items, and no sections. Its table `places` says which accounts and symbols occur in
 each block. The file is converted in place, from its newest block to its oldest: one transaction replaces a few large
 blocks by small ones and their section. So a kill or a full disk loses nothing, and the conversion needs no copy.
-Until a large block is converted, searches find it through `places`.
+Until a large block is converted, searches find it through `places`, and the candles lack the details of its trades.
 
 Small blocks take about twice the room. So a file is converted only if it has plenty (limits.py), and a copy of it
 (mending.py) gets large blocks again.
@@ -24,6 +24,7 @@ from typing import Final
 
 from raftbook.history.items import decode_end, decode_transfer, place_of, trade_id_of
 from raftbook.history.sections import Blocks
+from raftbook.market_data.candles import DETAILS
 from raftbook.vocabulary.codes import ORDER_CANCELED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 
@@ -59,7 +60,10 @@ def head_table(connection: Connection) -> str:
 def take_over(connection: Connection) -> str:
     """The statements that make a file one of this release, before its tables are created."""
     rename = "ALTER TABLE state RENAME TO head;" if _has_table(connection, "state") else ""
-    return f'{rename} CREATE VIEW IF NOT EXISTS state AS SELECT * FROM "{_REFUSAL}";'  # noqa: S608
+    columns = {name for (name,) in connection.execute("SELECT name FROM pragma_table_info('candles')")}
+    lacking = [name for name in DETAILS if columns and name not in columns]
+    details = "".join(f"ALTER TABLE candles ADD COLUMN {name} DEFAULT 0;" for name in lacking)
+    return f'{rename} {details} CREATE VIEW IF NOT EXISTS state AS SELECT * FROM "{_REFUSAL}";'  # noqa: S608
 
 
 def large_blocks_with(connection: Connection, names: Sequence[str] | None, within: Blocks) -> Iterator[int]:

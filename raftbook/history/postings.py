@@ -158,7 +158,9 @@ class Postings:
                 self.last_trade_id = fields.trade_id
                 if fields.symbol != symbol:
                     symbol, bits = fields.symbol, self._bits_of(fields.symbol) | place
-                minutes.add(symbol, fields.timestamp, fields.price, fields.quantity, is_bought=fields.is_bought)
+                minutes.add(
+                    symbol, fields.timestamp, fields.trade_id, fields.price, fields.quantity, is_bought=fields.is_bought
+                )
                 posting = bits | TRADES << _PLACE_BITS
                 for account in (fields.maker_account, fields.account):
                     row = rows.get(account) or self._row(account)

@@ -11,7 +11,7 @@ and then, so that others have their turn.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import reduce
 from itertools import chain, islice, starmap, takewhile
 from sqlite3 import Connection
@@ -27,15 +27,18 @@ from raftbook.history.items import ACCEPTED, MARK_BEGINS, Place, decode_end, dec
 from raftbook.history.postings import ANYBODY, TRADES, TRANSFERS, class_of_ends, symbol_key
 from raftbook.history.sections import Blocks, Wanted, blocks_of_order, blocks_with
 from raftbook.history.selection import items_with
-from raftbook.history.store import CANDLE_COLUMNS, Reader, candle_from, compress, decompress, inflate, read_fresh
+from raftbook.history.store import CANDLES_BETWEEN, Reader, candle_from, compress, decompress, inflate, read_fresh
+from raftbook.market_data.aggregates import Aggregate, aggregates_of, joined_aggregates
 from raftbook.market_data.candles import (
     CANDLE_INTERVALS,
-    HOUR_NS,
     MINUTE_NS,
+    SECOND_NS,
     Candle,
     Interval,
     in_intervals,
+    interval_in,
     joined,
+    kept_parts,
     of_length,
 )
 from raftbook.market_data.minutes import minutes_of
@@ -56,6 +59,7 @@ PAGE_ITEMS: Final = 4096
 """How many items a node gets from another one at a time. They take about 100 kB. An entry can have a million."""
 CHECKSUM_ITEMS: Final = 4_000_000
 """A checksum ends with the next entry when it covers so many items, so that the answer comes within seconds."""
+_LAST_MIDNIGHT: Final = MAX_INTEGER - MAX_INTEGER % DAY_NS
 
 
 class Find(Struct, frozen=True, array_like=True, tag="find"):
@@ -82,7 +86,7 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
     """The latest `limit` candles that begin before `to_time`, or with `from_time` the first ones from there on.
 
-    `interval` is one of CANDLE_INTERVALS, and `from_time` the beginning of one.
+    `interval` is one of ALL_INTERVALS, in the time zone `zone_ns` ahead of UTC. `from_time` is the beginning of one.
     """
 
     symbol: str
@@ -90,6 +94,26 @@ class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
     limit: int
     to_time: int = MAX_INTEGER
     from_time: int | None = None
+    zone_ns: int = 0
+
+
+class FindWindows(Struct, frozen=True, array_like=True, tag="windows"):
+    """Of each symbol, one candle from `from_time` until `to_time`, both whole minutes, and the minute before."""
+
+    symbols: tuple[str, ...]
+    from_time: int
+    to_time: int = _LAST_MIDNIGHT
+
+
+class FindAggregates(Struct, frozen=True, array_like=True, tag="aggregates"):
+    """The first `limit` aggregates, or with `is_latest` the last ones. None begins before `from_trade_id`."""
+
+    symbol: str
+    limit: int
+    from_trade_id: int = 0
+    from_time: int = 0
+    to_time: int = MAX_INTEGER
+    is_latest: bool = False
 
 
 class FindDays(Struct, frozen=True, array_like=True, tag="days"):
@@ -131,7 +155,18 @@ class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
     up_to: int
 
 
-Question = Find | FindCandles | FindDays | FindAcceptances | FindEnds | FindItems | FindExtent | FindChecksum
+Question = (
+    Find
+    | FindCandles
+    | FindWindows
+    | FindAggregates
+    | FindDays
+    | FindAcceptances
+    | FindEnds
+    | FindItems
+    | FindExtent
+    | FindChecksum
+)
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):
@@ -154,6 +189,18 @@ class Candles(Struct, frozen=True, array_like=True):
 
     known_from: int
     candles: list[Candle]
+
+
+class Windows(Struct, frozen=True, array_like=True):
+    """By symbol: the candles of the window, and of the minute before. None without a trade."""
+
+    windows: dict[str, tuple[Candle | None, Candle | None]]
+
+
+class Aggregates(Struct, frozen=True, array_like=True):
+    """Oldest first."""
+
+    aggregates: list[Aggregate]
 
 
 class Days(Struct, frozen=True, array_like=True):
@@ -487,6 +534,52 @@ def _order_id_of(mark: bytes) -> int:
     return head_of(mark).number or 0
 
 
+# --- Sums of trades ---------------------------------------------------------------------------------------------------
+
+
+def _sums(
+    reader: Reader, trades: Find, sums_of: Callable[[Iterable[Trade]], list[_T]], join: Callable[[_T, _T], _T | None]
+) -> Steps[list[_T]]:
+    """Up to `limit` whole sums of these trades, oldest first. `join` joins two sums if they are parts of one.
+
+    O(trades in the sums).
+    """
+    found: list[_T] = []
+    for items in _pieces(reader, trades):
+        sums = sums_of(
+            trade for _, _, trade in _trades_in(items, trades) if trades.from_time <= trade.timestamp < trades.to_time
+        )
+        if trades.newest_first:
+            sums.reverse()
+        if found and sums:
+            whole = join(sums[0], found[-1]) if trades.newest_first else join(found[-1], sums[0])
+            if whole is not None:
+                found.pop()
+                sums[0] = whole
+        found += sums
+        if len(found) > trades.limit:
+            break
+        yield
+    del found[trades.limit :]
+    return found[::-1] if trades.newest_first else found
+
+
+def _find_aggregates(reader: Reader, question: FindAggregates) -> Steps[Aggregates]:
+    """It begins one trade earlier. That shows whether the first wanted trade continues an aggregate."""
+    trades = Find(
+        "trades",
+        question.limit + 1,
+        symbol=question.symbol,
+        from_trade_id=max(0, question.from_trade_id - 1),
+        from_time=question.from_time,
+        to_time=question.to_time,
+        newest_first=question.is_latest,
+    )
+    found = yield from _sums(reader, trades, aggregates_of, joined_aggregates)
+    wanted = [one for one in found if one.first_trade_id >= question.from_trade_id]
+    return Aggregates(wanted[-question.limit :] if question.is_latest else wanted[: question.limit])
+
+
 # --- Candles ----------------------------------------------------------------------------------------------------------
 
 
@@ -497,39 +590,76 @@ class _Stored:
         self._connection = connection
         self._fresh = minutes_of(map(decode_trade, of_kind(read_fresh(connection), TRADE)))
 
+    def parts(
+        self, symbol: str, length: int, first: int, before: int, *, newest_first: bool = False
+    ) -> Iterator[Candle]:
+        """The kept candles that begin from `first` on and before `before`. The newest may come in two parts."""
+        fresh = [candle for candle in of_length(self._fresh.get(symbol, ()), length) if first <= candle.start < before]
+        sql = f"{CANDLES_BETWEEN} {'DESC' if newest_first else 'ASC'}"
+        stored = map(candle_from, self._connection.execute(sql, (symbol, length, first, before)))
+        return chain(reversed(fresh), stored) if newest_first else chain(stored, fresh)
+
+    def whole(self, symbol: str, first: int, before: int) -> Candle | None:
+        """One candle for these whole minutes."""
+        parts = [part for run in kept_parts(first, before) for part in self.parts(symbol, *run)]
+        return reduce(joined, parts)._replace(start=first) if parts else None
+
+    def last(self, symbol: str, interval: Interval, before: int = MAX_INTEGER) -> Candle | None:
+        return next(self.candles(symbol, interval, 0, before, newest_first=True), None)
+
     def candles(
         self, symbol: str, interval: Interval, first: int, before: int, *, newest_first: bool = False
     ) -> Iterator[Candle]:
         """Those whose parts begin from `first` on and before `before`."""
-        parts = of_length(self._fresh.get(symbol, ()), interval.part)
-        fresh = [candle for candle in parts if first <= candle.start < before]
-        sql = f"{_PARTS} {'DESC' if newest_first else 'ASC'}"
-        stored = map(candle_from, self._connection.execute(sql, (symbol, interval.part, first, before)))
-        parts = chain(reversed(fresh), stored) if newest_first else chain(stored, fresh)
+        if interval.offset % interval.part:
+            return self._shifted(symbol, interval, first, before, newest_first=newest_first)
+        parts = self.parts(symbol, interval.part, first, before, newest_first=newest_first)
         return in_intervals(parts, interval, newest_first=newest_first)
 
+    def _shifted(
+        self, symbol: str, interval: Interval, first: int, before: int, *, newest_first: bool
+    ) -> Iterator[Candle]:
+        """The time zone cuts through the hours or days that are kept. A minute shows which interval has trades."""
+        while minute := next(self.parts(symbol, MINUTE_NS, first, before, newest_first=newest_first), None):
+            start, end = interval.start_of(minute.start), interval.end_of(minute.start)
+            candle = self.whole(symbol, start, end)
+            assert candle is not None, "it has that minute"
+            yield candle
+            first, before = (first, start) if newest_first else (end, before)
 
-_PARTS: Final = (
-    f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start >= ? AND start < ? "  # noqa: S608
-    "ORDER BY start"
-)
-_MINUTE, _HOUR, _DAY = (CANDLE_INTERVALS[name] for name in ("1m", "1h", "1d"))
+
+_MINUTE, _DAY = CANDLE_INTERVALS["1m"], CANDLE_INTERVALS["1d"]
+_CANDLES_AT_ONCE: Final = 20
 
 
 def _find_candles(reader: Reader, question: FindCandles) -> Steps[Candles]:
-    interval, newest_first = CANDLE_INTERVALS[question.interval], question.from_time is None
+    interval, newest_first = interval_in(question.interval, question.zone_ns), question.from_time is None
     before = min(interval.end_of(question.to_time - 1), MAX_INTEGER)  # The last candle has all its parts.
-    candles = _Stored(reader.connection).candles(
-        question.symbol, interval, question.from_time or 0, before, newest_first=newest_first
-    )
+    first, known_from = question.from_time or 0, _known_from(reader)
+    if interval.length == SECOND_NS:
+        first = min(max(first, interval.end_of(known_from - 1)), MAX_INTEGER)  # An earlier second may lack trades.
+        trades = Find(
+            "trades", question.limit, symbol=question.symbol, from_time=first, to_time=before, newest_first=newest_first
+        )
+        return Candles(known_from, (yield from _sums(reader, trades, _seconds_of, _joined_seconds)))
+    candles = _Stored(reader.connection).candles(question.symbol, interval, first, before, newest_first=newest_first)
     found: list[Candle] = []
     for candle in islice(candles, question.limit):
         found.append(candle)
-        if len(found) % 100 == 0:
+        if len(found) % _CANDLES_AT_ONCE == 0:
             yield
     if newest_first:
         found.reverse()
-    return Candles(_known_from(reader), found)
+    return Candles(known_from, found)
+
+
+def _seconds_of(trades: Iterable[Trade]) -> list[Candle]:
+    """The trades are of one symbol."""
+    return next(iter(minutes_of(trades, SECOND_NS).values()), [])
+
+
+def _joined_seconds(first: Candle, second: Candle) -> Candle | None:
+    return joined(first, second) if first.start == second.start else None
 
 
 def _known_from(reader: Reader) -> int:
@@ -545,21 +675,35 @@ def _known_from(reader: Reader) -> int:
 
 
 def _find_days(reader: Reader, question: FindDays) -> Steps[Days]:
-    """The 24 hours end with the present minute. Whole hours are counted by hours."""
-    stored = _Stored(reader.connection)
-    begin = question.time - question.time % MINUTE_NS + MINUTE_NS - DAY_NS
-    first_hour = -(-begin // HOUR_NS) * HOUR_NS
+    """The 24 hours end with the present minute."""
+    stored, begin = _Stored(reader.connection), _MINUTE.end_of(question.time) - DAY_NS
     days = {}
     for symbol in question.symbols:
-        parts = [
-            *stored.candles(symbol, _MINUTE, begin, first_hour),
-            *stored.candles(symbol, _HOUR, first_hour, MAX_INTEGER),
-        ]
-        day = next(stored.candles(symbol, _DAY, 0, MAX_INTEGER, newest_first=True), None)
-        before = next(stored.candles(symbol, _MINUTE, 0, begin, newest_first=True), None)
-        days[symbol] = day, reduce(joined, parts) if parts else None, before
+        recent = stored.whole(symbol, begin, _LAST_MIDNIGHT)
+        days[symbol] = stored.last(symbol, _DAY), recent, stored.last(symbol, _MINUTE, begin)
         yield
     return Days(days)
+
+
+def _find_windows(reader: Reader, question: FindWindows) -> Steps[Windows]:
+    stored, first, before = _Stored(reader.connection), question.from_time, question.to_time
+    windows = {}
+    for symbol in question.symbols:
+        window = stored.whole(symbol, first, before)
+        if window is not None and not window.first_trade_id:  # An earlier release wrote this part.
+            ends = Find("trades", 1, symbol=symbol, from_time=first, to_time=before)
+            oldest = yield from _find(reader, ends)
+            newest = yield from _find(reader, msgspec.structs.replace(ends, newest_first=True))
+            if oldest.answers:
+                first_trade, last_trade = (decode_trade(page.answers[0].item) for page in (oldest, newest))
+                window = window._replace(
+                    first_trade_id=first_trade.trade_id,
+                    last_trade_id=last_trade.trade_id,
+                    last_quantity=last_trade.quantity,
+                )
+        windows[symbol] = window, stored.last(symbol, _MINUTE, first)
+        yield
+    return Windows(windows)
 
 
 # --- For other nodes --------------------------------------------------------------------------------------------------
@@ -642,6 +786,10 @@ def answer(reader: Reader, question: Question) -> Steps[object]:
             steps: Steps[object] = _find(reader, question)
         case FindCandles():
             steps = _find_candles(reader, question)
+        case FindWindows():
+            steps = _find_windows(reader, question)
+        case FindAggregates():
+            steps = _find_aggregates(reader, question)
         case FindDays():
             steps = _find_days(reader, question)
         case FindAcceptances():

@@ -30,7 +30,7 @@ from raftbook.history.extent import Extent, Span
 from raftbook.history.items import ACCEPTED, Place, head_of, place_of, trade_id_of
 from raftbook.history.postings import Postings
 from raftbook.history.selection import items_with
-from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length
+from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details, without_details
 from raftbook.market_data.minutes import Minutes, minutes_of
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind, split_events
@@ -72,8 +72,9 @@ CREATE TABLE IF NOT EXISTS candles (
 ) WITHOUT ROWID;
 """.replace("{candle}", CANDLE_COLUMNS)
 _ONE_CANDLE: Final = f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start = ?"  # noqa: S608
-_CANDLES_FROM: Final = (
-    f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start >= ? ORDER BY start"  # noqa: S608
+CANDLES_BETWEEN: Final = (
+    f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start >= ? AND start < ? "  # noqa: S608
+    "ORDER BY start"
 )
 _SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?{', ?' * len(Candle._fields)})"  # noqa: S608
 
@@ -395,7 +396,8 @@ class Store:
             blocks, rest = [*blocks, rest], []
         for block in blocks:
             conversion.add_large_block(self._connection, block, _first_order_id(block))
-            self._add_minutes(minutes_of(_trades_in(block)))
+            minutes = minutes_of(_trades_in(block))
+            self._add_minutes({symbol: [*map(without_details, candles)] for symbol, candles in minutes.items()})
         return rest + items[count:]
 
     def _add_minutes(self, minutes: dict[str, list[Candle]]) -> None:
@@ -465,18 +467,45 @@ class Store:
             blocks += [rest] if rest else []
             sql = "SELECT min(?, ifnull(min(number), ?1)) FROM blocks WHERE number > ?"
             (end,) = connection.execute(sql, (FIRST_NEW_BLOCK, LAST_LARGE_BLOCK)).fetchone()
-            postings = Postings(end - len(blocks))
-            self._insert_blocks(postings, blocks, Minutes())  # The candles have these trades already.
+            postings, minutes = Postings(end - len(blocks)), Minutes()
+            self._insert_blocks(postings, blocks, minutes)
             sections.add_section(connection, postings)
+            for symbol, candles in minutes.candles().items():
+                self._add_details(symbol, candles)
         self._is_packed = False
         return self.is_converted
 
     def _add_candles(self, symbol: str, length: int, candles: list[Candle]) -> None:
         """They are the newest, so only the first can have begun before."""
-        before = self._connection.execute(_ONE_CANDLE, (symbol, length, candles[0].start)).fetchone()
-        for candle in candles if before is None else (joined(candle_from(before), candles[0]), *candles[1:]):
-            row = candle if max(candle) <= MAX_INTEGER else [one if one <= MAX_INTEGER else str(one) for one in candle]
-            self._connection.execute(_SET_CANDLE, (symbol, length, *row))
+        before = self._candle(symbol, length, candles[0].start)
+        for candle in candles if before is None else (joined(before, candles[0]), *candles[1:]):
+            self._set_candle(symbol, length, candle)
+
+    def _add_details(self, symbol: str, minutes: list[Candle]) -> None:
+        """The candles count the trades of these minutes already, but may lack their details."""
+        for minute in minutes:
+            kept = self._candle(symbol, MINUTE_NS, minute.start)
+            if kept is not None and kept.detailed_count < kept.trade_count:
+                self._set_candle(symbol, MINUTE_NS, with_details(kept, minute))
+        for part, length in pairwise(KEPT):
+            for start in {minute.start - minute.start % length for minute in minutes}:
+                kept, whole = self._candle(symbol, length, start), self._of_parts(symbol, part, start, length)
+                # The limits may have removed some of its parts.
+                if kept is not None and whole is not None and whole.trade_count == kept.trade_count:
+                    self._set_candle(symbol, length, whole)
+
+    def _candle(self, symbol: str, length: int, start: int) -> Candle | None:
+        row = self._connection.execute(_ONE_CANDLE, (symbol, length, start)).fetchone()
+        return None if row is None else candle_from(row)
+
+    def _of_parts(self, symbol: str, part: int, start: int, length: int) -> Candle | None:
+        """The candle of this length, made of the shorter ones of the length `part`."""
+        rows = self._connection.execute(CANDLES_BETWEEN, (symbol, part, start, start + length)).fetchall()
+        return reduce(joined, map(candle_from, rows))._replace(start=start) if rows else None
+
+    def _set_candle(self, symbol: str, length: int, candle: Candle) -> None:
+        row = candle if max(candle) <= MAX_INTEGER else [one if one <= MAX_INTEGER else str(one) for one in candle]
+        self._connection.execute(_SET_CANDLE, (symbol, length, *row))
 
     def _blocks(self, condition: str, *values: int) -> Iterator[tuple[int, list[bytes]]]:
         """The number and the items of each block that meets `condition`. Blocks may be deleted meanwhile."""
@@ -549,8 +578,8 @@ class Store:
         for part, length in pairwise(KEPT):
             start = since - since % length
             for symbol in symbols:
-                if parts := [*map(candle_from, connection.execute(_CANDLES_FROM, (symbol, part, start)))]:
-                    self._add_candles(symbol, length, [reduce(joined, parts)._replace(start=start)])
+                if (whole := self._of_parts(symbol, part, start, length)) is not None:
+                    self._set_candle(symbol, length, whole)
 
     def remove_oldest(self, before: int = MAX_INTEGER) -> bool:
         """Forget the oldest few blocks that ended `before` a time. Returns whether there were any.

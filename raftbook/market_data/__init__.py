@@ -9,6 +9,7 @@ such updates to a `Level2Book` or a `Level3Book`.
     symbol_market.py    a book with its status and auction, for programs that keep their own
     candles.py          trades by intervals of time
     minutes.py          adds trades up to candles
+    aggregates.py       joins the trades of one taker at one price
 
 Prices and quantities are integers in the instrument's units, times are log time in nanoseconds.
 """

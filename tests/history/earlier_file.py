@@ -50,7 +50,7 @@ def write_earlier_file(path, items: list[bytes], index: int, *, items_per_block:
         if rest:
             file.execute("INSERT INTO fresh VALUES (NULL, ?, ?)", (len(rest), b"".join(rest)))
         for symbol, minutes in minutes_of(trades).items():
-            rows = [(symbol, length, *candle) for length in KEPT for candle in of_length(minutes, length)]
+            rows = [(symbol, length, *candle[:9]) for length in KEPT for candle in of_length(minutes, length)]
             file.executemany(f"INSERT INTO candles VALUES (?{', ?' * 10})", rows)
         file.execute("INSERT INTO state VALUES (?, 0, ?, x'')", (index, len(of_kind(items, TRADE))))
 

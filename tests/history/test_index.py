@@ -23,14 +23,17 @@ from raftbook.history.questions import (
     Answer,
     Find,
     FindAcceptances,
+    FindAggregates,
     FindCandles,
     FindChecksum,
     FindDays,
     FindEnds,
     FindItems,
+    FindWindows,
     answer,
 )
 from raftbook.history.store import Store, decompress
+from raftbook.market_data.candles import without_details
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import OrderState, Trade, TransferEvent
@@ -269,6 +272,37 @@ def convert(store: Store) -> None:
         pack(store)
 
 
+@pytest.mark.parametrize("cut_to", [None, EARLIER - 9])
+def test_candles_of_an_earlier_release_have_true_details_or_none_until_they_are_converted(
+    earlier_file, tmp_path, cut_to
+):
+    charts = [FindCandles(symbol, interval, 1_000) for symbol in SYMBOLS for interval in ("1m", "1h", "1d")]
+    exact = [FindWindows(SYMBOLS, START_NS - START_NS % MINUTE_NS), FindCandles("ACME", "1s", 1_000)]
+    with (
+        closing(Store(earlier_file, is_durable=False)) as store,
+        closing(Store(tmp_path / "new", is_durable=False)) as new,
+    ):
+        store.cut(cut_to or EARLIER)
+        store.add(120, market().items(120, after=store.index))
+        new.add(120, market().items(120))
+        unknown_count = 0
+        while not store.is_converted:
+            for question in charts:
+                for found, true in zip(answered(store, question).candles, answered(new, question).candles, strict=True):
+                    assert without_details(found) == without_details(true)
+                    assert found.bought_notional() in (None, true.taker_buy_notional)
+                    assert found.first_trade_id in (0, true.first_trade_id)
+                    assert found.last_trade_id in (0, true.last_trade_id)
+                    unknown_count += found.bought_notional() is None
+            found, true = (answered(one, exact[0]).windows["ACME"][0] for one in (store, new))
+            assert found._replace(taker_buy_notional=true.taker_buy_notional, detailed_count=true.trade_count) == true
+            assert answered(store, exact[1]) == answered(new, exact[1])
+            store.convert()
+        assert unknown_count
+        for question in charts + exact:
+            assert answered(store, question) == answered(new, question)
+
+
 def test_a_conversion_that_is_killed_at_any_statement_loses_nothing(earlier_file, tmp_path, monkeypatch):
     """A kill leaves the files as they are at that moment. The cache is so small that transactions spill into them."""
     left: dict[tuple[bytes, ...], None] = {}
@@ -386,6 +420,14 @@ def long_questions(trade_count: int) -> list:
         FindCandles("ACME", "1m", 5, to_time=middle),
         FindCandles("ACME", "1m", 5, from_time=middle - middle % MINUTE_NS),
         FindCandles("BETA", "1h", 5),
+        FindCandles("ACME", "1h", 2, zone_ns=345 * MINUTE_NS, to_time=START_NS + 150 * MINUTE_NS),
+        FindCandles("BETA", "1M", 5, zone_ns=345 * MINUTE_NS),
+        *(FindCandles(symbol, "1s", 5, from_time=time) for symbol in ("ACME", "BETA") for time in (None, 0)),
+        FindCandles("ACME", "1s", 5, to_time=middle),
+        FindAggregates("ACME", 5, from_trade_id=trade_count // 2),
+        FindAggregates("ACME", 5, to_time=middle, is_latest=True),
+        FindAggregates("BETA", 5),
+        FindWindows(("ACME", "BETA", "NONE"), end - end % MINUTE_NS - 5 * MINUTE_NS),
         FindDays(("BETA", "NONE"), end + 2_000 * MINUTE_NS),
         FindItems(trade_count // 2, trade_count // 2 + 5),
         FindChecksum(trade_count // 2, trade_count // 2 + 5),

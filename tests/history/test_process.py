@@ -32,6 +32,7 @@ from raftbook.history.messages import (
 )
 from raftbook.history.questions import Candles, Find, FindCandles, FindChecksum, FindExtent, FindItems, Items, Page
 from raftbook.history.store import Store, compress, refusing_damage
+from raftbook.market_data.candles import without_details
 from raftbook.vocabulary.event_bytes import encode_event
 from raftbook.vocabulary.types import DAY_NS
 from tests.history.earlier_file import write_earlier_file
@@ -79,10 +80,13 @@ def peer(tmp_path, played):
         yield store
 
 
-def assert_same(node, store: Store) -> None:
+def assert_same(node, store: Store, *, is_converted: bool = True) -> None:
     for question in QUESTIONS:
         expected = answered(store, question)
-        assert node.ask(question, type(expected)) == expected, question
+        found = node.ask(question, type(expected))
+        if isinstance(found, Candles) and not is_converted:
+            found, expected = ((one.known_from, [*map(without_details, one.candles)]) for one in (found, expected))
+        assert found == expected, question
 
 
 def supply(node, store: Store, missing: Missing) -> None:
@@ -180,7 +184,7 @@ def test_a_conversion_waits_for_room_and_removes_nothing(tmp_path, played, peer,
         node.say(Confirmed(node.hear(Found)))
         notice = node.hear(Notice)
         assert "waits for room" in notice.event
-        assert_same(node, peer)
+        assert_same(node, peer, is_converted=False)
         if lacking == "disk":
             disk.free = notice.details["free_bytes"] + (1 << 20)
             assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
@@ -201,7 +205,7 @@ def test_a_conversion_that_fails_holds_up_no_answer(tmp_path, played, peer, monk
         node.say(Confirmed(node.hear(Found)))
         assert "disk is full" in node.hear(Trouble).reason
         assert node.hear(Trouble).reason == ""
-        assert_same(node, peer)
+        assert_same(node, peer, is_converted=False)
 
 
 def test_the_file_of_a_later_release_is_refused_and_kept(tmp_path, played):
@@ -450,7 +454,7 @@ def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, who
         while path.stat().st_size > most_bytes + ADDED_PAGES * 1_024:
             assert time.monotonic() < give_up_at
             node.ask(FindExtent(), Extent)
-        assert_same(node, whole)
+        assert_same(node, whole, is_converted=False)
 
 
 def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monkeypatch):

@@ -6,8 +6,9 @@ import contextlib
 import shutil
 import threading
 import zlib
+from contextlib import closing
 from datetime import datetime
-from itertools import pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
 
 import msgspec
@@ -20,15 +21,17 @@ from raftbook.history.questions import (
     TAKER,
     Find,
     FindAcceptances,
+    FindAggregates,
     FindCandles,
     FindChecksum,
     FindDays,
     FindEnds,
     FindItems,
+    FindWindows,
 )
 from raftbook.history.selection import items_of
 from raftbook.history.store import Store, decompress
-from raftbook.market_data.candles import CANDLE_INTERVALS
+from raftbook.market_data.candles import ALL_INTERVALS, CANDLE_INTERVALS, Candle
 from raftbook.vocabulary.codes import ORDER_FILLED
 from raftbook.vocabulary.event_bytes import encode_plain, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade
@@ -208,27 +211,77 @@ def test_how_orders_of_an_account_ended(store, played):
     assert [order_of(answer) for answer in found.answers] == [*map(tuple, chosen)]
 
 
+def candle_by_hand(start: int, trades: list[Trade]) -> Candle:
+    prices = [trade.price for trade in trades]
+    bought = [trade for trade in trades if trade.taker_side is Side.BUY and not trade.auction]
+    return Candle(
+        start, prices[0], max(prices), min(prices), prices[-1],
+        volume=sum(trade.quantity for trade in trades),
+        notional=sum(trade.price * trade.quantity for trade in trades),
+        trade_count=len(trades),
+        taker_buy_volume=sum(trade.quantity for trade in bought),
+        taker_buy_notional=sum(trade.price * trade.quantity for trade in bought),
+        first_trade_id=trades[0].trade_id,
+        last_trade_id=trades[-1].trade_id,
+        last_quantity=trades[-1].quantity,
+        detailed_count=len(trades),
+    )  # fmt: skip
+
+
+def assert_candles_are_the_trades(store: Store, played: Played, name: str, zone_ns: int) -> None:
+    def ask(limit, **limits):
+        return answered(store, FindCandles("ACME", name, limit, zone_ns=zone_ns, **limits)).candles
+
+    trades = [trade for trade in played.trades if trade.symbol == "ACME"]
+    by_start = groupby(trades, lambda trade: ALL_INTERVALS[name].start_of(trade.timestamp + zone_ns) - zone_ns)
+    found = [candle_by_hand(start, [*inside]) for start, inside in by_start]
+    assert ask(10_000) == ask(10_000, from_time=0) == found, name
+    assert ask(2, to_time=found[-1].start) == found[:-1][-2:], name
+    assert ask(2, to_time=found[-1].start + 1) == found[-2:], name
+    assert ask(2, from_time=found[len(found) // 2].start) == found[len(found) // 2 :][:2], name
+
+
 def test_candles_of_all_intervals_are_the_trades(store, played):
-    for name, interval in CANDLE_INTERVALS.items():
-        expected = {}
-        for trade in played.trades:
-            if trade.symbol == "ACME":
-                expected.setdefault(interval.start_of(trade.timestamp), []).append(trade)
-        found = answered(store, FindCandles("ACME", name, 10_000)).candles
-        assert [candle.start for candle in found] == [*expected]
-        for candle, trades in zip(found, expected.values(), strict=True):
-            prices = [trade.price for trade in trades]
-            assert candle[1:5] == (prices[0], max(prices), min(prices), prices[-1])
-            assert candle.volume == sum(trade.quantity for trade in trades)
-            assert candle.notional == sum(trade.price * trade.quantity for trade in trades)
-            assert candle.trade_count == len(trades)
-            bought = (trade.quantity for trade in trades if trade.taker_side is Side.BUY and not trade.auction)
-            assert candle.taker_buy_volume == sum(bought)
-        for to_time, expected_last in ((found[-1].start, found[:-1][-2:]), (found[-1].start + 1, found[-2:])):
-            assert answered(store, FindCandles("ACME", name, 2, to_time=to_time)).candles == expected_last, name
-        since = found[len(found) // 2].start
-        assert answered(store, FindCandles("ACME", name, 2, from_time=since)).candles == found[len(found) // 2 :][:2]
-        assert answered(store, FindCandles("ACME", name, 10_000, from_time=0)).candles == found
+    for name in ALL_INTERVALS:
+        assert_candles_are_the_trades(store, played, name, 0)
+
+
+def test_candles_of_time_zones_and_windows_are_the_trades(tmp_path):
+    market = Played(seed=9, entries=250, step_ns=37 * MINUTE_NS)
+    with closing(opened(tmp_path, market)) as store:
+        for name in ("1s", "30m", "1h", "6h", "1d", "1w", "1M"):
+            for zone_minutes in (-720, 345):
+                assert_candles_are_the_trades(store, market, name, zone_minutes * MINUTE_NS)
+        trades = [trade for trade in market.trades if trade.symbol == "ACME"]
+        minutes = [trade.timestamp - trade.timestamp % MINUTE_NS for trade in trades]
+        for first, before in ((minutes[2], minutes[-2]), (minutes[5] + MINUTE_NS, minutes[20] + MINUTE_NS)):
+            found = answered(store, FindWindows(("ACME", "NONE"), first, before)).windows
+            window, earlier = found["ACME"]
+            assert window == candle_by_hand(first, [trade for trade in trades if first <= trade.timestamp < before])
+            assert earlier.close == [trade.price for trade in trades if trade.timestamp < first][-1]
+            assert found["NONE"] == (None, None)
+
+
+def test_aggregates_are_whole_wherever_a_page_or_a_block_ends(store, played):
+    def taker_and_price(trade):
+        return trade.trade_id if trade.auction else (trade.taker_order_id, trade.price, trade.log_index)
+
+    def ask(limit, **limits):
+        return [one[:3] for one in answered(store, FindAggregates("ACME", limit, **limits)).aggregates]
+
+    runs = [[*run] for _, run in groupby(played.trades, taker_and_price)]
+    runs = [run for run in runs if run[0].symbol == "ACME"]
+    expected = [(run[0].trade_id, run[-1].trade_id, sum(trade.quantity for trade in run)) for run in runs]
+    assert ask(10_000) == ask(10_000, is_latest=True) == expected
+    long_runs = [place for place, run in enumerate(runs) if len(run) > 1]
+    assert len(long_runs) > 5
+    for place in long_runs[:20]:
+        first = runs[place][0]
+        assert ask(2, from_trade_id=first.trade_id) == expected[place : place + 2]
+        assert ask(2, from_trade_id=first.trade_id + 1) == expected[place + 1 : place + 3]
+        until = [one for one, run in zip(expected, runs, strict=True) if run[0].timestamp <= first.timestamp]
+        assert ask(2, to_time=first.timestamp + 1, is_latest=True) == until[-2:]
+        assert ask(2, from_time=first.timestamp + 1) == expected[len(until) :][:2]
 
 
 def test_a_month_begins_with_its_first_day():
@@ -275,6 +328,8 @@ def test_what_is_removed_is_the_oldest_and_every_answer_says_so(store, played):
         assert candles == charts[name][len(charts[name]) - len(candles) :]
         assert found.candles[0].start <= first
     assert len(answered(store, FindCandles("ACME", "1m", 10_000)).candles) < len(charts["1m"])
+    seconds = answered(store, FindCandles("ACME", "1s", 10_000))
+    assert seconds.candles[0].start >= seconds.known_from
     while store.remove_oldest():
         pass
     assert len(answered(store, Find("fills", 100_000)).answers) < 24 * 2
