@@ -58,6 +58,7 @@ PURE_STANDARD_LIBRARY = {
     "abc",
     "base64",
     "bisect",
+    "heapq",
     "codecs",
     "collections",
     "csv",

@@ -38,6 +38,7 @@ WORDS: Final = {
 
 TYPES: Final[Mapping[str, Any]] = {
     "Order": answers.Order,
+    "RefusedListOrder": answers.RefusedListOrder,
     "Trade": answers.Trade,
     "Fill": answers.Fill,
     "Candle": answers.Candle,

@@ -89,7 +89,7 @@ OrderTypeName: TypeAlias = Literal["limit", "market", "stop", "stop_limit"]
 
 TimeInForceName: TypeAlias = Literal["gtc", "ioc", "fok", "day", "gtd"]
 
-OrderStatusName: TypeAlias = Literal["open", "filled", "canceled", "rejected", "expired", "untriggered"]
+OrderStatusName: TypeAlias = Literal["open", "filled", "canceled", "rejected", "expired", "untriggered", "inactive"]
 
 TradingStatusName: TypeAlias = Literal["trading", "halted", "closed", "auction"]
 
@@ -130,11 +130,16 @@ EventName: TypeAlias = Literal[
     "fees_rejected",
     "account_changed",
     "account_rejected",
+    "order_activated",
+    "list_rejected",
 ]
 
 
 class Order(TypedDict):
-    """An order in its current state. `average_price` is that of its trades, rounded."""
+    """An order in its current state. `average_price` is that of its trades, rounded.
+
+    If you read a stop that trails, `trigger_price` is the last trade at which it would be triggered now.
+    """
 
     order_id: int
     client_order_id: str
@@ -156,8 +161,44 @@ class Order(TypedDict):
     visible_quantity: NotRequired[str]
     expire_time: NotRequired[int]
     self_trade_prevention: NotRequired[str]
+    list_id: NotRequired[int]
+    client_list_id: NotRequired[str]
+    list_type: NotRequired[str]
+    trailing_since: NotRequired[int]
     peg: NotRequired[str]
     peg_offset: NotRequired[int]
+    trigger: NotRequired[str]
+    trailing_percent: NotRequired[str]
+    proceeds: NotRequired[str]
+    if_reached: NotRequired[str]
+    generation: NotRequired[int]
+    label: NotRequired[str]
+    trigger_price: NotRequired[str]
+
+
+class RefusedListOrder(TypedDict):
+    """An order of a list that was refused, as it was entered."""
+
+    client_order_id: str
+    side: SideName
+    order_type: OrderTypeName
+    time_in_force: TimeInForceName
+    price: NotRequired[str]
+    quantity: NotRequired[str]
+    post_only: NotRequired[bool]
+    stop_price: NotRequired[str]
+    display_quantity: NotRequired[str]
+    expire_time: NotRequired[int]
+    self_trade_prevention: NotRequired[str]
+    spend: NotRequired[str]
+    peg: NotRequired[str]
+    peg_offset: NotRequired[int]
+    trigger: NotRequired[str]
+    trailing_percent: NotRequired[str]
+    proceeds: NotRequired[str]
+    if_reached: NotRequired[str]
+    generation: NotRequired[int]
+    label: NotRequired[str]
 
 
 class Trade(TypedDict):
@@ -183,6 +224,8 @@ class Trade(TypedDict):
     auction: NotRequired[bool]
     maker_fee: NotRequired[str]
     taker_fee: NotRequired[str]
+    maker_fee_asset: NotRequired[str]
+    taker_fee_asset: NotRequired[str]
     previous_trade_id: NotRequired[int]
 
 
@@ -240,6 +283,7 @@ class Report(TypedDict):
     If `status` is `rejected`, `reason` says why. If it is `pending`, the command has not been executed yet: `next` is
     the path that returns the final report. `origin` and `origin_sequence` are null if the command was not valid and so
     was not submitted. With `duplicate`, the same command had already been executed; `order` is its order as it is now.
+    The report of a `new_list` that was executed has `orders` in place of `order`. Every other report has `order`.
     A `warning` says why the command may not be what was meant, for example since nobody has used its account.
     """
 
@@ -248,7 +292,8 @@ class Report(TypedDict):
     origin_sequence: int | None
     log_index: int | None
     timestamp: NotRequired[int]
-    order: Order | None
+    order: NotRequired[Order | None]
+    orders: NotRequired[list[Order]]
     events: list[Event]
     reason: NotRequired[str]
     detail: NotRequired[str]
@@ -321,6 +366,7 @@ class Instrument(TypedDict):
     taker_fee: NotRequired[str]
     fee_account: NotRequired[str]
     max_notional: NotRequired[str]
+    fee_asset: NotRequired[str]
     status: TradingStatusName
 
 
@@ -537,8 +583,18 @@ class Event(TypedDict, total=False):
     visible_quantity: str
     expire_time: int
     self_trade_prevention: str
+    list_id: int
+    client_list_id: str
+    list_type: str
+    trailing_since: int
     peg: str
     peg_offset: int
+    trigger: str
+    trailing_percent: str
+    proceeds: str
+    if_reached: str
+    generation: int
+    label: str
     reason: str
     duplicate: bool
     prevented_by_order_id: int
@@ -556,6 +612,8 @@ class Event(TypedDict, total=False):
     auction: bool
     maker_fee: str
     taker_fee: str
+    maker_fee_asset: str
+    taker_fee_asset: str
     canceled_count: int
     price_decimals: int
     quantity_decimals: int
@@ -571,6 +629,7 @@ class Event(TypedDict, total=False):
     quote_asset: str
     fee_account: str
     max_notional: str
+    fee_asset: str
     requested_status: str
     level: int
     imbalance_quantity: str
@@ -598,3 +657,4 @@ class Event(TypedDict, total=False):
     cancel_at: int
     credit_limit: str
     timeout_s: int
+    orders: list[RefusedListOrder]

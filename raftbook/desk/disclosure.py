@@ -84,6 +84,8 @@ def is_own(execution: Execution, caller: Caller) -> bool:
         return True
     if execution.order is not None:
         return caller.is_for(execution.order.account)
+    if execution.orders:
+        return caller.is_for(execution.orders[0].account)
     return any(not is_public(last) and _concerns(last, caller) for last in execution.events[-1:])
 
 

@@ -16,13 +16,15 @@ Each file imports only files that stand below it:
     funds.py                    commands about assets, transfers and credit
     api_keys.py                 commands about API keys
     nodes.py                    which nodes belong to the cluster, and which of them should vote
+    list_commands.py            `new_list`: two or three orders that are accepted together, or not at all
     order_commands.py           commands about orders: recognizes repeated ones, checks them, carries them out
 
     trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
     trading/auction.py          the one price for a whole gathered book, and the trades at it
-    trading/triggers.py         stops: they wait for a price, are elected, and run as arriving orders
+    trading/triggers.py         stops and exits: they wait for their turn, and run as arriving orders
     trading/matching.py         price-time matching: the one place where an order trades with the book
     trading/self_trade.py       what happens where an order meets one of its own account
+    trading/endings.py          ends an order, and tells its list
     trading/settlement.py       whether an order is paid for, and what a trade moves
     trading/limits.py           the limits of an instrument: quantities, notional, price band, protection
 
@@ -35,8 +37,9 @@ Each file imports only files that stand below it:
     state/refused_orders.py     refused new orders, so that no copy of one is accepted later
     state/expiry.py             which orders end at which moment of log time
     state/order_book.py         sides of price levels: O(1) to add, cancel and find the best
+    state/trail.py              the stops that trail, by their best price
     state/ranks.py              the order of the levels of a side
-    state/order.py              one order, the queue at its price, and its account
+    state/order.py              one order, its list, the queue at its price, and its account
     state/listing.py            the units, assets and fees of an instrument
     state/amounts.py            whether an amount fits 64 bits; refusals
 
@@ -46,7 +49,7 @@ The way of a new order, which is the way through the code:
     new_order      a client order id that is known? refused before? too late? the symbol? the trading status?
     judge_new_order         decimals to integer units, tick, lot, 64-bit range, limits, post_only
     arrive         trades with the best price first, the longest waiting first; rests or cancels the remainder
-    run_elected_stops       what its trades elected runs in turn, as if it had just arrived
+    run_due_orders          what its trades made due runs in turn, as if it had just arrived
     Execution      what it led to: the events, and the order as it stands
 
 docs/engine.md shows how to use it as a library.
@@ -70,6 +73,7 @@ from raftbook.vocabulary.commands import (
     Deposit,
     Entry,
     Malformed,
+    NewList,
     NewOrder,
     PromoteNode,
     RaiseLevel,
@@ -110,6 +114,9 @@ from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecor
 from raftbook.vocabulary.types import (
     AccountStatus,
     EventKind,
+    FeeAsset,
+    IfReached,
+    ListType,
     Number,
     OrderStatus,
     OrderType,
@@ -121,6 +128,7 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
     TransferType,
+    Trigger,
 )
 
 BUY: Final = Side.BUY
@@ -150,15 +158,19 @@ __all__ = [
     "EventKind",
     "Exchange",
     "Execution",
+    "FeeAsset",
     "FeesEvent",
+    "IfReached",
     "Indication",
     "Instrument",
     "InstrumentEvent",
     "KeyEvent",
     "KeyRecord",
     "LevelEvent",
+    "ListType",
     "Malformed",
     "MassCanceled",
+    "NewList",
     "NewOrder",
     "NodeEvent",
     "NodeRecord",
@@ -192,6 +204,7 @@ __all__ = [
     "Transfer",
     "TransferEvent",
     "TransferType",
+    "Trigger",
     "Uncross",
     "Withdraw",
     "is_compiled",

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.order_commands import end_order
+from raftbook.engine.order_commands import end_orders
 from raftbook.vocabulary.codes import ACCOUNT_CHANGED, BLOCKED, CANCELED
 from raftbook.vocabulary.types import MAX_INTEGER, Reason
 
@@ -43,8 +43,7 @@ def cancel_due_accounts(state: State) -> None:
 
 
 def _cancel_orders(state: State, account: str, reason: Reason) -> None:
-    for order in state.registry.open_orders(account):
-        end_order(state, order, state.books[order.symbol], CANCELED, reason)
+    end_orders(state, state.registry.open_orders(account), CANCELED, reason)
 
 
 def _change(state: State, record: AccountRecord) -> None:

@@ -23,11 +23,13 @@ from raftbook.engine.api_keys import create_key, revoke_key
 from raftbook.engine.controls import cancel_after, cancel_due_accounts, set_account_status
 from raftbook.engine.funds import add_asset, set_credit, transfer
 from raftbook.engine.invariants import check_state
+from raftbook.engine.list_commands import judge_list, new_list, requests_of
 from raftbook.engine.nodes import add_node, promote_node, remove_node
-from raftbook.engine.order_commands import cancel_all, cancel_order, end_order, new_order, replace_order
+from raftbook.engine.order_commands import cancel_all, cancel_order, end_orders, judge_order, new_order, replace_order
 from raftbook.engine.plain_calls import Name, instrument_command, integer, set_cancel, set_new_order, set_replace
 from raftbook.engine.snapshot import restore_into, take_snapshot
-from raftbook.engine.state.order import Order
+from raftbook.engine.state.amounts import Refusal
+from raftbook.engine.state.order import Order, Terms
 from raftbook.engine.state.state import State
 from raftbook.engine.trading.auction import indication
 from raftbook.engine.trading_status import add_instrument, set_fees, set_status, uncross_auction
@@ -46,6 +48,7 @@ from raftbook.vocabulary.codes import (
     NONE,
     REPLACE_ORDER,
     TRANSFER_REJECTED,
+    UNTRIGGERED,
 )
 from raftbook.vocabulary.command_bytes import fault_of_form, field_count
 from raftbook.vocabulary.commands import (
@@ -59,6 +62,8 @@ from raftbook.vocabulary.commands import (
     CreateKey,
     Deposit,
     Malformed,
+    NewList,
+    NewOrder,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
@@ -78,6 +83,8 @@ from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
+    LIVE_STATUSES,
+    MAX_INTEGER,
     MOST_KEYS,
     NEWEST_LEVEL,
     NO_ORIGIN,
@@ -99,7 +106,6 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import PlainValue
     from raftbook.vocabulary.types import TradingStatus
 
-_LIVE: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
 _GTC: Final = TimeInForce.GTC
 _IOC: Final = TimeInForce.IOC
 
@@ -149,7 +155,7 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     SetAccountStatus: set_account_status,
     CancelAfter: cancel_after,
 }
-"""What carries out each command that is not about one order."""
+"""What carries out each command that is not about one order or a list."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -331,8 +337,7 @@ class Exchange(State):
         next_expiry = self.next_expiry
         if next_expiry is None or next_expiry > journal.time:
             return False
-        for order in self.registry.expiries.due(journal.time):
-            end_order(self, order, self.books[order.symbol], EXPIRED, Reason.EXPIRED)
+        end_orders(self, self.registry.expiries.due(journal.time), EXPIRED, Reason.EXPIRED)
         cancel_due_accounts(self)
         return True
 
@@ -409,6 +414,8 @@ class Exchange(State):
         if isinstance(command, Malformed):
             self._execute_malformed(command)
             return None
+        if isinstance(command, NewList):
+            return new_list(self, command)
         self.refusal = REFUSALS[type(command)]
         # A repeated transfer is answered at any time.
         if self.is_late(command.not_after) and self.refusal != TRANSFER_REJECTED:
@@ -470,6 +477,24 @@ class Exchange(State):
         known = registry.find(account, client_order_id) or registry.closed.find(account, client_order_id.encode())
         return _state_of(known)
 
+    def trigger_price(self, order_id: SupportsIndex) -> int | None:
+        """The last trade at which a stop that trails would be triggered now. None for every other order. O(1)."""
+        order = self.registry.orders.get(index(order_id))
+        if not isinstance(order, Order) or order.status != UNTRIGGERED or not order.is_trailing:
+            return None
+        return min(self.books[order.symbol].trail_of(order).trigger_price(order), MAX_INTEGER)
+
+    def refusal_of(self, command: NewOrder | NewList) -> Refusal | None:
+        """Why the order or list would be refused now, if its client order ids were new. This changes nothing."""
+        checked = fault_of_form(type(command), field_count(command), self.feature_level) or converted(command)
+        if isinstance(checked, NewList):
+            return judge_list(self, checked, requests_of(self, checked))
+        if isinstance(checked, Malformed):
+            return Refusal(Reason.MALFORMED, checked.detail)
+        assert isinstance(checked, NewOrder), "only a new order or list can be tried"
+        judged = judge_order(self, self.request.of_order(checked))
+        return None if isinstance(judged, Terms) else judged
+
     def orders(
         self,
         account: str | None = None,
@@ -480,7 +505,7 @@ class Exchange(State):
         """The orders that meet all conditions, in order-id order. Costs what `iterate_orders` costs for all of them."""
         if side is not None and side not in tuple(Side):
             raise TypeError(f"side must be BUY or SELL, not {side!r}")
-        return list(self.iterate_orders(account, symbol, side, _LIVE if open_only else tuple(OrderStatus)))
+        return list(self.iterate_orders(account, symbol, side, LIVE_STATUSES if open_only else tuple(OrderStatus)))
 
     def iterate_orders(
         self,
@@ -496,7 +521,7 @@ class Exchange(State):
         orders known) without an account.
         """
         registry = self.registry
-        wants_closed = any(status not in _LIVE for status in statuses)
+        wants_closed = any(status not in LIVE_STATUSES for status in statuses)
         orders: Iterable[Order | bytes] = registry.orders.values()
         if account is not None:
             orders = registry.open_orders(account)

@@ -11,10 +11,12 @@ from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
 from raftbook.engine.nodes import addresses_of
-from raftbook.engine.state.order import Order, Tail
+from raftbook.engine.state.closed_orders import former_name
+from raftbook.engine.state.order import Order, Tail, entered_in, number_in
 from raftbook.engine.state.order_book import Ladder
-from raftbook.engine.state.refused_orders import content_of
+from raftbook.engine.state.refused_orders import content_of, first_order
 from raftbook.engine.trading.auction import indication
+from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.vocabulary.codes import (
     AUCTION,
     BUY,
@@ -24,21 +26,26 @@ from raftbook.vocabulary.codes import (
     FILLED,
     FOK,
     GTD,
+    INACTIVE,
     IOC,
     NONE,
+    OCO,
     OPEN,
+    OTOCO,
     SELL,
+    STOP,
     TRADING,
     UNTRIGGERED,
 )
-from raftbook.vocabulary.commands import TAIL_LEVELS
+from raftbook.vocabulary.commands import FIRST_LEVELS, TAIL_LEVELS, NewList
 from raftbook.vocabulary.event_bytes import decode_order
-from raftbook.vocabulary.events import NO_INDICATION
+from raftbook.vocabulary.events import NO_INDICATION, SET_BY_ENGINE
 from raftbook.vocabulary.records import AccountRecord
 from raftbook.vocabulary.turns import let_others_run
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     DAY_NS,
+    HUNDRED_PERCENT,
     MAX_INTEGER,
     MOST_NODES,
     MOST_VOTERS,
@@ -52,11 +59,13 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import Account, PriceLevel
+    from raftbook.engine.state.listing import Settlement
+    from raftbook.engine.state.order import Account, OrderList, PriceLevel
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.refused_orders import RefusedOrdersOfAccount
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.state import State
+    from raftbook.engine.state.trail import Trail
 
 
 def check_state(state: State) -> None:
@@ -126,6 +135,8 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
         _check_steps(order)
         if order.tail is not None:
             _check_tail(order, order.tail, state.feature_level)
+            if "list_id" in order.tail.fields:
+                _check_list_of(order, state)
         if order.filled_quantity and order is known:
             filled: int = order.filled_quantity if order.side == BUY else -order.filled_quantity
             net[order.symbol] = net.get(order.symbol, 0) + filled
@@ -163,11 +174,11 @@ def _check_order(order: Order) -> None:
 def _check_live(order: Order, canceled: int) -> None:
     if canceled != 0 or order.leaves_quantity == 0:
         raise _broken_by(order, "a live order has leaves, nothing canceled")
-    if order.level is None:
-        raise _broken_by(order, "a live order waits somewhere")
+    if (order.level is None) != (order.status == INACTIVE):
+        raise _broken_by(order, "a live order waits somewhere, unless it is inactive")
     if order.price != NONE and not order.notional_fits():
         raise _broken_by(order, "the notional fits 64 bits, also when all is traded at the order's price")
-    if order.status == UNTRIGGERED and (order.stop_price == NONE or order.filled_quantity != 0):
+    if order.status == UNTRIGGERED and (not row_of(order.order_type).is_stop or order.filled_quantity != 0):
         raise _broken_by(order, "only a stop that has not traded is untriggered")
 
 
@@ -178,12 +189,16 @@ def _check_closed(order: Order, canceled: int) -> None:
     else:
         if order.status not in (CANCELED, EXPIRED):
             raise _broken_by(order, "a known order is live, filled, canceled or expired")
-        if order.leaves_quantity != 0 or canceled == 0:
+        if order.leaves_quantity != 0 or (canceled == 0 and not _is_for_an_amount(order)):
             raise _broken_by(order, "a canceled order has no leaves")
-        if order.status == EXPIRED and order.expire_time == NONE:
+        if order.status == EXPIRED and order.expire_time == NONE and number_in(order.tail, "list_id") == NONE:
             raise _broken_by(order, "only an order that expires is expired")
     if order.hidden_quantity != 0:
         raise _broken_by(order, "a closed order hides nothing")
+
+
+def _is_for_an_amount(order: Order) -> bool:
+    return order.entered_terms().spend != NONE or (order.tail is not None and "proceeds" in order.tail.fields)
 
 
 def _check_steps(order: Order) -> None:
@@ -206,9 +221,12 @@ def _check_terms(order: Order) -> None:
     price, stop_price, tip = order.price, order.stop_price, order.display_quantity
     has_price, has_stop = row.has_price, row.is_stop
     may_rest = has_price and time_in_force not in (IOC, FOK)
-    if (price != NONE) != has_price:
+    # An instrument may have got its assets after the order ended.
+    is_given_a_price = order.order_type == STOP and order.side == BUY and order.listing.settlement is not None
+    if (price != NONE) != (has_price or is_given_a_price) and (order.is_live or not is_given_a_price):
         raise _broken_by(order, "a price is a limit order's")
-    if (stop_price != NONE) != has_stop:
+    trails = order.tail is not None and order.tail.trailing_percent != NONE
+    if (stop_price != NONE) != has_stop and not trails:
         raise _broken_by(order, "a stop price is a stop's")
     if time_in_force == FOK:
         if has_stop:
@@ -221,7 +239,7 @@ def _check_terms(order: Order) -> None:
         raise _broken_by(order, "only an order that may rest shows a part of it")
     if order.post_only and not (may_rest and "post_only" in row.fields):
         raise _broken_by(order, "only a limit order that may rest is post_only")
-    if (has_price and price <= 0) or (has_stop and stop_price <= 0) or (tip != NONE and tip <= 0):
+    if (price != NONE and price <= 0) or (stop_price != NONE and stop_price <= 0) or (tip != NONE and tip <= 0):
         raise _broken_by(order, "prices and the tip are positive")
     if not 0 <= order.hidden_quantity <= order.leaves_quantity:
         raise _broken_by(order, "what is hidden is part of the leaves")
@@ -232,10 +250,54 @@ def _check_terms(order: Order) -> None:
 
 
 def _check_tail(order: Order, tail: Tail, feature_level: int) -> None:
-    if not row_of(order.order_type).fields.issuperset(tail.fields):
+    if not row_of(order.order_type).fields.union(SET_BY_ENGINE).issuperset(tail.fields):
         raise _broken_by(order, "its type allows the fields of its tail")
-    if TAIL_LEVELS[len(tail.plain) - 1] > feature_level:
+    entered = entered_in(tail)
+    if (TAIL_LEVELS[len(entered) - 1] if entered else FIRST_LEVELS[NewList]) > feature_level:
         raise _broken_by(order, "the feature level has the fields of its tail")
+    if (tail.trailing_percent != NONE or order.is_trailing) and not 0 < tail.trailing_percent < HUNDRED_PERCENT:
+        raise _broken_by(order, "a stop trails by less than a hundred percent")
+    if not ("list_id" in tail.fields) == ("client_list_id" in tail.fields) == ("list_type" in tail.fields):
+        raise _broken_by(order, "it has all names of its list, or none")
+
+
+def _check_list_of(order: Order, state: State) -> None:
+    """The order against the others of its list, as far as they are known."""
+    list_id, list_type = number_in(order.tail, "list_id"), number_in(order.tail, "list_type")
+    ids = range(list_id, list_id + (3 if list_type == OTOCO else 2))
+    members: list[Order] = []
+    for order_id in ids:
+        known = state.registry.orders.get(order_id)
+        if known is not None:
+            members.append(known if isinstance(known, Order) else state.closed_order(known))
+    names = [(number_in(member.tail, "list_id"), member.account.name, member.symbol) for member in members]
+    if order.order_id not in ids or names != [names[0]] * len(names):
+        raise _broken_by(order, "a list has consecutive orders of one account in one instrument")
+    if order.is_live:
+        live = [member for member in members if member.is_live]
+        if order.order_list is None or order.order_list.orders != live:
+            raise _broken_by(order, "its list has the live orders of this list")
+        if order.order_list is not live[0].order_list:
+            raise _broken_by(order, "the orders of a list share it")
+    if list_type != OCO and order.order_id == list_id:
+        if order.status == INACTIVE or (order.is_live and len(live) != len(ids)):
+            raise _broken_by(order, "an entry is not inactive, and its exits live as long as it does")
+        return
+    entry = members[0] if list_type != OCO and members[0].order_id == list_id else None
+    if order.status == INACTIVE:
+        is_due = list_id in state.books[order.symbol].due_lists
+        is_waiting = entry is not None and entry.is_live
+        if list_type == OCO or order.filled_quantity != 0 or is_due == is_waiting:
+            raise _broken_by(order, "an inactive order is an exit whose entry is live, or whose list is due")
+    has_started = order.filled_quantity != 0 or order.status in (OPEN, UNTRIGGERED)
+    if has_started and entry is not None and entry.status != FILLED:
+        raise _broken_by(order, "an exit has started only if its entry is filled")
+    for other in members:
+        if other is not entry and other.order_id != order.order_id:
+            if order.filled_quantity != 0 and (other.filled_quantity != 0 or other.is_live):
+                raise _broken_by(order, "if one order of a pair has traded, the other has ended without a trade")
+            if order.is_live and other.is_live and (other.side, other.quantity) != (order.side, order.quantity):
+                raise _broken_by(order, "the orders of a pair have the same side and quantity")
 
 
 def _check_expiries(state: State, expiring: list[Order]) -> None:
@@ -257,10 +319,6 @@ def _check_registry(registry: OrderRegistry) -> None:
             registry.closed.by_account.get(name) is (account.closed_orders or None),
             f"account {name}: it knows its closed orders",
         )
-        _require(
-            account.open_orders.keys().isdisjoint(account.closed_orders),
-            f"account {name}: a client order id is unique among open and remembered orders",
-        )
         previous_id = 0
         for client_order_id, order in account.open_orders.items():
             let_others_run()
@@ -273,6 +331,9 @@ def _check_registry(registry: OrderRegistry) -> None:
                 or orders.get(previous_id) is not order
             ):
                 raise _broken_by(order, "found under its id, its account and its client order id")
+            earlier = account.closed_orders.get(client_order_id)
+            if earlier is not None and _generation(earlier) >= number_in(order.tail, "generation"):
+                raise _broken(f"account {name}: a client order id is unique among open and remembered orders")
         listed += len(account.open_orders)
         counts: dict[str, int] = {}
         for order in account.open_orders.values() if registry.limited_symbols else ():
@@ -302,8 +363,18 @@ def _check_closed_orders(registry: OrderRegistry) -> None:
         _require(len(of_account) > 0, f"account {name}: listed where it has closed orders")
         for client_order_id, order in of_account.items():
             known = decode_order(order)
-            if (known.account, known.client_order_id.encode()) != (name, client_order_id):
+            own_name = known.client_order_id.encode()
+            latest = of_account.get(own_name)
+            is_former = latest is not None and latest is not order and _generation(latest) > _generation(order)
+            if known.account != name or client_order_id != (
+                former_name(own_name, known.order_id) if is_former else own_name
+            ):
                 raise _broken(f"order {known.order_id}: found under its account and its client order id")
+
+
+def _generation(closed: bytes) -> int:
+    generation: int | None = getattr(decode_order(closed), "generation", None)
+    return NONE if generation is None else generation
 
 
 def _check_refused_orders(state: State) -> None:
@@ -316,12 +387,14 @@ def _check_refused_orders(state: State) -> None:
             count == sum(len(under_id) for under_id in account.by_client_order_id.values()),
             f"account {name}: every refusal is found under its client order id",
         )
-        for client_order_id in account.by_client_order_id:
-            _require(
-                registry.find(name, client_order_id) is None
-                and registry.closed.find(name, client_order_id.encode()) is None,
-                f"account {name}: a client order id is an order's or has refusals, not both",
-            )
+        for client_order_id, under_id in account.by_client_order_id.items():
+            known = registry.find(name, client_order_id) or registry.closed.find(name, client_order_id.encode())
+            if known is not None:
+                generation = number_in(known.tail, "generation") if isinstance(known, Order) else _generation(known)
+                _require(
+                    all((first_order(content).generation or NONE) > generation for content in under_id),
+                    f"account {name}: a client order id is an order's or has refusals, not both",
+                )
         _check_refusals(state, name, account)
         remembered += count
     _require(len(refused_orders.by_expiry) == remembered, "every refusal is listed by its expiry")
@@ -332,13 +405,14 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
     previous_number = 0
     for number, refused in account.oldest_first.items():
         content = refused.content
-        name = f"refused order {account_name} {content.client_order_id}"
+        client_order_id = first_order(content).client_order_id
+        name = f"refused order {account_name} {client_order_id}"
         _require(
             number == refused.number and previous_number < number <= refused_orders.last_number,
             f"{name}: the account's refusals are listed oldest first",
         )
         previous_number = number
-        under_id = account.by_client_order_id.get(content.client_order_id, {})
+        under_id = account.by_client_order_id.get(client_order_id, {})
         _require(
             content.account == account_name and under_id.get(content) is refused,
             f"{name}: found under its account, its client order id and its content",
@@ -346,8 +420,11 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
         _require(content == content_of(content), f"{name}: the content is what copies have in common")
         _require(refused.not_after >= state.journal.time, f"{name}: forgotten when its time has passed")
         _require(refused_orders.by_expiry.get((refused.not_after, number)) is refused, f"{name}: listed by its expiry")
+        orders = content.orders if isinstance(content, NewList) else (content,)
+        has_generation = any(order.generation is not None for order in orders)
         _require(
-            refused.reason not in (Reason.SUBMISSION_EXPIRED, Reason.DUPLICATE_CLIENT_ORDER_ID),
+            refused.reason is not Reason.SUBMISSION_EXPIRED
+            and (has_generation or refused.reason is not Reason.DUPLICATE_CLIENT_ORDER_ID),
             f"{name}: only what a copy could overturn is remembered",
         )
 
@@ -364,15 +441,22 @@ def _check_book(book: OrderBook, registry: OrderRegistry) -> int:
         for level in side.best_levels():
             gathered_ioc |= _check_resting(level, side.side, level.price)
         _check_resting(side.unpriced, side.side, NONE)
-    for stops, side_name in ((book.buy_stops, BUY), (book.sell_stops, SELL)):
-        count += _check_ladder(book, stops, f"{book.symbol} {Side(side_name).label} stop", registry)
-        _check_stops(book, stops, side_name)
+    for stops, direction in ((book.stops_above, "above"), (book.stops_below, "below")):
+        count += _check_ladder(book, stops, f"{book.symbol} stop {direction}", registry)
+        _check_stops(book, stops)
+    for trail in (book.buy_trail, book.sell_trail):
+        count += _check_level(book, trail.queue, f"{book.symbol} trailing", registry)
+        _check_trail(book, trail)
+    _require([*book.inactive] == sorted(book.inactive), f"{book.symbol}: inactive orders are in order-id order")
+    for order_id, order in book.inactive.items():
+        is_known = registry.orders.get(order_id) is order and order.listing is book.listing
+        _require(is_known and order.status == INACTIVE, f"order {order_id}: it is registered, and inactive")
     _check_status(book, gathered_ioc)
-    return count
+    return count + len(book.inactive)
 
 
 def _check_resting(level: PriceLevel, side: i64, price: i64) -> dict[int, Order]:
-    """Returns those that are ioc, by order id."""
+    """Returns those that wait only for an uncross, by order id."""
     let_others_run()
     ioc: dict[int, Order] = {}
     order = level.head
@@ -381,23 +465,38 @@ def _check_resting(level: PriceLevel, side: i64, price: i64) -> dict[int, Order]
             raise _broken_by(order, "an order in the book is open")
         if order.price != price:
             raise _broken_by(order, "a resting order waits at its own price")
-        if order.time_in_force == IOC:
+        if waits_for_uncross(order):
             ioc[order.order_id] = order
         order = order.next
     return ioc
 
 
-def _check_stops(book: OrderBook, stops: Ladder, side: i64) -> None:
+def _check_stops(book: OrderBook, stops: Ladder) -> None:
     for level in stops.best_levels():
         arrivals = [order.arrival for order in level]
         _require(arrivals == sorted(arrivals), f"{book.symbol}: stops wait in the order of their arrival")
         _require(arrivals[-1] <= book.last_arrival, f"{book.symbol}: stops are counted as they arrive")
         for stop in level:
             _require(
-                stop.status == UNTRIGGERED and stop.side == side and stop.stop_price == level.price,
+                stop.status == UNTRIGGERED
+                and not stop.is_trailing
+                and book.stops_of(stop) is stops
+                and max(0, stop.stop_price) == level.price,
                 f"order {stop.order_id}: an untriggered stop waits at its stop price",
             )
             _require(stop.hidden_quantity == 0, f"order {stop.order_id}: an untriggered stop hides nothing")
+
+
+def _check_trail(book: OrderBook, trail: Trail) -> None:
+    last_price: int = book.last_trade
+    has_looked = book.phase in (TRADING, AUCTION)
+    for stop in trail.queue:
+        let_others_run()
+        if stop.status != UNTRIGGERED or not stop.is_trailing or book.trail_of(stop) is not trail or last_price == NONE:
+            raise _broken_by(stop, "a stop that trails is untriggered, and has seen a trade")
+        best, limit = trail.best_price(stop), trail.trigger_price(stop)
+        if has_looked and not (best <= last_price < limit if stop.side == BUY else limit < last_price <= best):
+            raise _broken_by(stop, "the last trade is between its best price and its trigger price")
 
 
 def _check_status(book: OrderBook, gathered_ioc: dict[int, Order]) -> None:
@@ -413,11 +512,14 @@ def _check_status(book: OrderBook, gathered_ioc: dict[int, Order]) -> None:
             bid is None or ask is None or bid.price < ask.price, f"{book.symbol}: the best bid is below the best ask"
         )
     if last_price != NONE and book.phase in (TRADING, AUCTION):
-        for stops in (book.buy_stops, book.sell_stops):
+        for stops in (book.stops_above, book.stops_below):
             _require(
                 stops.best is None or stops.best.rank > last_price * stops.sign,
                 f"{book.symbol}: no stop waits whose condition holds",
             )
+    for list_id, order_list in book.due_lists.items():
+        is_inactive = all(order.status == INACTIVE for order in order_list.orders)
+        _require(is_inactive and book.phase not in (TRADING, AUCTION), f"list {list_id}: it starts as soon as it can")
     told = indication(book) if book.phase == AUCTION else NO_INDICATION
     _require(book.indication == told, f"{book.symbol}: what was told of the auction is true, and there is one")
 
@@ -598,9 +700,23 @@ def _held_by_orders(account: Account) -> dict[str, int]:
             if settlement is not None or fees is not None or order.held != 0:
                 raise _broken_by(order, "it has fees, and holds something, if its instrument has assets")
             continue
+        if order.order_list is not None:
+            if order.held != 0:
+                raise _broken_by(order, "its list holds for it")
+            if order is order.order_list.orders[0]:
+                _add_held_by_list(held, order.order_list, settlement)
+            continue
         needed = settlement.needed(order.side, order.price, order.leaves_quantity, fees)
         if needed == NONE or order.held != needed:
             raise _broken_by(order, "it holds what it needs")
         asset = settlement.asset_of(order.side)
         held[asset] = held.get(asset, 0) + order.held
     return held
+
+
+def _add_held_by_list(held: dict[str, int], order_list: OrderList, settlement: Settlement) -> None:
+    amounts: dict[int, int] = {SELL: order_list.held_base, BUY: order_list.held_quote}
+    for side, amount in amounts.items():
+        _require(amount == order_list.needed(side, {}), f"list {order_list.list_id}: it holds what it needs")
+        if amount:
+            held[settlement.asset_of(side)] = held.get(settlement.asset_of(side), 0) + amount

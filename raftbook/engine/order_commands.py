@@ -21,11 +21,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.state.amounts import Refusal
-from raftbook.engine.state.order import Order, Terms
+from raftbook.engine.state.listing import Leg
+from raftbook.engine.state.order import Order, Terms, number_in
 from raftbook.engine.state.refused_orders import content_of
+from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.matching import arrive
-from raftbook.engine.trading.triggers import await_trigger, run_elected_stops
-from raftbook.engine.trading.validation import is_pegged, judge_new_order, judge_replace, repeats
+from raftbook.engine.trading.settlement import refusal_of_list
+from raftbook.engine.trading.triggers import await_trigger, run_due_orders, start
+from raftbook.engine.trading.validation import has, judge_new_order, judge_replace, refusal_of_change, repeats
 from raftbook.vocabulary.codes import (
     AUCTION,
     BUY,
@@ -33,28 +36,36 @@ from raftbook.vocabulary.codes import (
     CANCELED,
     CLOSED,
     FOK,
+    INACTIVE,
     NONE,
+    OPEN,
     ORDER_ACCEPTED,
-    ORDER_CANCELED,
     ORDER_REJECTED,
     ORDER_REPLACED,
     REPLACE_REJECTED,
+    SELL,
     TRADING,
-    UNTRIGGERED,
 )
-from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.commands import NewList, NewOrder
 from raftbook.vocabulary.event_bytes import after_fields, field_at, text_at
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason, row_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from mypy_extensions import i64
 
+    from raftbook.engine.state.order import OrderList
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CancelAll
 
+ID_IN_USE: Final = Refusal(
+    Reason.DUPLICATE_CLIENT_ORDER_ID,
+    "the account's order of this client order id has other terms; use an id of its own for each order",
+)
 _REQUESTED: Final = Reason.REQUESTED
 _SUBMISSION_EXPIRED: Final = Reason.SUBMISSION_EXPIRED
 _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER
@@ -68,28 +79,43 @@ _STATUS_AT: Final = OrderState.__struct_fields__.index("status")
 
 def new_order(state: State, request: Request) -> Order | None:
     """O(1) and what it costs as an arriving order; O(log live orders) if it expires."""
-    known = request.known_order
-    if known is not None:
-        return _repeated_order(state, request, known if isinstance(known, Order) else state.closed_order(known))
-    refused_orders = state.refused_orders
-    under_id = None
-    if refused_orders.accounts:
-        under_id = refused_orders.under_id(request.account, request.client_order_id.decode())
-        refused = None if under_id is None else under_id.get(_content_of(request))
-        if refused is not None:
-            refused_orders.prolong(refused, request.not_after)
-            state.journal.refused_again(ORDER_REJECTED, request, refused.reason, refused.detail, book=request.book)
-            return None
-    terms = _judge(state, request)
-    if not isinstance(terms, Terms):
-        _refuse_order(state, request, terms)
+    if request.known_order is not None:
+        known = order_of_same_generation(state, request)
+        if known is not None:
+            return _repeated_order(state, request, known)
+    if state.refused_orders.accounts and is_refused_again(state, ORDER_REJECTED, request):
         return None
-    if under_id is not None:
-        refused_orders.forget_id(request.account, request.client_order_id.decode())
-    return _accept(state, request, terms)
+    if isinstance(request.known_order, Order):
+        refuse(state, ORDER_REJECTED, ID_IN_USE, request, request.known_order)
+        return request.known_order
+    terms = judge_order(state, request)
+    if not isinstance(terms, Terms):
+        refuse(state, ORDER_REJECTED, terms, request, None)
+        return None
+    book = request.book
+    assert book is not None, "no order of an unknown symbol has terms"
+    registry, journal = state.registry, state.journal
+    order = register(state, request, book, terms)
+    journal.order_event(ORDER_ACCEPTED, book, order, None, NONE)
+    if order.status == OPEN:
+        arrive(order, book, registry, journal)
+    else:
+        await_trigger(order, book)
+    run_due_orders(book, registry, journal)
+    return order
 
 
-def _judge(state: State, request: Request) -> Terms | Refusal:
+def order_of_same_generation(state: State, request: Request) -> Order | None:
+    """The order that has the client order id, unless the new one has a higher generation."""
+    known = request.known_order
+    if known is None:
+        return None
+    order = known if isinstance(known, Order) else state.closed_order(known)
+    return None if number_in(request.tail, "generation") > number_in(order.tail, "generation") else order
+
+
+def judge_order(state: State, request: Request) -> Terms | Refusal:
+    """All checks from step 2 on."""
     book = request.book
     if request.is_late(state.journal.time):
         return Refusal(_SUBMISSION_EXPIRED, None)
@@ -104,20 +130,16 @@ def _judge(state: State, request: Request) -> Terms | Refusal:
     return judge_new_order(request, book, state.registry, state.journal.time)
 
 
-def _accept(state: State, request: Request, terms: Terms) -> Order:
-    book = request.book
-    assert book is not None, "no order of an unknown symbol has terms"
-    registry, journal = state.registry, state.journal
+def register(state: State, request: Request, book: OrderBook, terms: Terms) -> Order:
+    """Make the order that was accepted. It waits nowhere yet."""
+    registry = state.registry
+    if state.refused_orders.accounts:
+        generation = number_in(request.tail, "generation")
+        state.refused_orders.forget_id(request.account, request.client_order_id.decode(), generation)
     registry.last_order_id += 1
     account = registry.account(request.account) if request.known_account is None else request.known_account
     order = Order(registry.last_order_id, account, request, book.listing, terms)
     registry.add(order)
-    journal.order_event(ORDER_ACCEPTED, book, order, None, NONE)
-    if order.stop_price == NONE:
-        arrive(order, book, registry, journal)
-    else:
-        await_trigger(order, book)
-    run_elected_stops(book, registry, journal)
     return order
 
 
@@ -125,46 +147,53 @@ def _refused_by_status(request: Request, book: OrderBook) -> Reason | None:
     if book.phase != AUCTION:
         return _reason_for(book.phase)
     row = row_of(request.order_type)
-    if row.is_stop:
-        return None  # It may be triggered after the auction.
-    has_unknown_cost = book.listing.settlement is not None and not row.has_price and request.side == BUY
-    if has_unknown_cost or request.post_only or request.time_in_force == FOK or is_pegged(request):
+    if row.is_stop or request.is_exit:
+        return None  # It may arrive after the auction.
+    looks_at_book = request.side == BUY or has(request, "proceeds")
+    has_unknown_cost = book.listing.settlement is not None and not row.has_price and looks_at_book
+    if has_unknown_cost or request.post_only or request.time_in_force == FOK or has(request, "peg"):
         return Reason.INSTRUMENT_IN_AUCTION
     return None
 
 
 def _repeated_order(state: State, request: Request, known: Order) -> Order:
-    if repeats(request, known):
+    if repeats(request, known) and number_in(known.tail, "list_id") == NONE:
         state.journal.repeated(known)
     else:
-        state.journal.refused(
-            ORDER_REJECTED,
-            request,
-            Reason.DUPLICATE_CLIENT_ORDER_ID,
-            "the account's order of this client order id has other terms; use an id of its own for each order",
-            request.book,
-            known,
-        )
+        state.journal.refused(ORDER_REJECTED, request, ID_IN_USE.reason, ID_IN_USE.detail, request.book, known)
     return known
 
 
-def _content_of(request: Request) -> NewOrder:
-    command = request.command()
-    assert isinstance(command, NewOrder), "only new orders are remembered"
+def _content(state: State) -> NewOrder | NewList:
+    command = state.request.command()
+    assert isinstance(command, (NewOrder, NewList)), "only new orders and lists are remembered"
     return content_of(command)
 
 
-def _refuse_order(state: State, request: Request, refusal: Refusal) -> None:
-    """Refuse a new order, and remember the refusal so that no copy is accepted later."""
+def is_refused_again(state: State, kind: int, first: Request) -> bool:
+    """If the new order or list is a copy of one that was refused, give it the same answer.
+
+    Here and below, `first` is the order, or the first order of the list with the `not_after` of the list.
+    """
+    under_id = state.refused_orders.under_id(first.account, first.client_order_id.decode())
+    refused = None if under_id is None else under_id.get(_content(state))
+    if refused is not None:
+        state.refused_orders.prolong(refused, first.not_after)
+        state.journal.refused_again(kind, state.request, refused.reason, refused.detail, book=first.book)
+    return refused is not None
+
+
+def refuse(state: State, kind: int, refusal: Refusal, first: Request, known: Order | None) -> None:
+    """Refuse a new order or list, and remember the refusal so that no copy is accepted later."""
     reason, detail = refusal
     closed = state.registry.closed
-    state.journal.refused(ORDER_REJECTED, request, reason, detail, request.book, None)
-    if request.not_after != NONE and reason is not _SUBMISSION_EXPIRED:
+    state.journal.refused(kind, state.request, reason, detail, first.book, known)
+    if first.not_after != NONE and reason is not _SUBMISSION_EXPIRED:
         state.refused_orders.remember(
-            _content_of(request),
+            _content(state),
             reason,
             detail,
-            not_after=request.not_after,
+            not_after=first.not_after,
             limit_per_account=closed.kept,
             limit=closed.most if closed.is_shared else MAX_INTEGER,
         )
@@ -180,11 +209,12 @@ def cancel_order(state: State, request: Request) -> Order | bytes | None:
     book = state.books[known.listing.symbol]
     if book.phase == CLOSED:
         return _refuse_change(state, CANCEL_REJECTED, Reason.INSTRUMENT_CLOSED, known)
-    return end_order(state, known, book, CANCELED, _REQUESTED)
+    end_order(known, CANCELED, _REQUESTED, book, state.registry, state.journal)
+    return known
 
 
 def cancel_all(state: State, command: CancelAll) -> None:
-    """Cancel the account's live orders, in order-id order. O(the account's live orders).
+    """Cancel the account's live orders, in order-id order, each with its list. O(the account's live orders).
 
     Orders of closed instruments stay. If the command names a symbol that is unknown or closed, it is refused (as FIX
     MsgType r does), so that nobody takes a misspelt symbol for an empty book.
@@ -197,25 +227,23 @@ def cancel_all(state: State, command: CancelAll) -> None:
     if named is not None and named.phase == CLOSED:
         state.refuse(Reason.INSTRUMENT_CLOSED, None, named)
         return
-    canceled_count = 0
-    for order in state.registry.open_orders(command.account):
-        book = books[order.symbol]
-        if (
-            (named is None or book is named)
-            and (command.side is None or order.side == command.side)
-            and book.phase != CLOSED
-        ):
-            end_order(state, order, book, CANCELED, Reason.MASS_CANCEL)
-            canceled_count += 1
-    state.journal.mass_canceled(command, canceled_count)
+    chosen = [
+        order
+        for order in state.registry.open_orders(command.account)
+        if (named is None or order.listing is named.listing)
+        and (command.side is None or order.side == command.side)
+        and books[order.symbol].phase != CLOSED
+    ]
+    events_before = state.journal.event_count
+    end_orders(state, chosen, CANCELED, Reason.MASS_CANCEL)
+    state.journal.mass_canceled(command, state.journal.event_count - events_before)
 
 
-def end_order(state: State, order: Order, book: OrderBook, status: i64, reason: Reason) -> Order:
-    """Take a waiting order out for good."""
-    book.withdraw(order)
-    state.registry.close(order, status)
-    state.journal.order_event(ORDER_CANCELED, book, order, reason, NONE)
-    return order
+def end_orders(state: State, orders: Iterable[Order], status: i64, reason: Reason) -> None:
+    """End them one after the other. Some may end before their turn, with another order of their list."""
+    for order in orders:
+        if order.is_live:
+            end_order(order, status, reason, state.books[order.symbol], state.registry, state.journal)
 
 
 def replace_order(state: State, request: Request) -> Order | bytes | None:
@@ -237,44 +265,80 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
     terms = judge_replace(request, known, book, state.journal.time)
     if not isinstance(terms, Terms):
         return _refuse_change(state, REPLACE_REJECTED, terms.reason, known, terms.detail)
-    if terms.quantity <= known.filled_quantity:
-        return end_order(state, known, book, CANCELED, Reason.REPLACED_TO_ZERO)
-    return _change(state, known, book, terms)
-
-
-def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> Order:
     registry, journal = state.registry, state.journal
+    if terms.quantity <= known.filled_quantity:
+        end_order(known, CANCELED, Reason.REPLACED_TO_ZERO, book, registry, journal)
+    elif known.order_list is not None:
+        _replace_in_list(state, known, known.order_list, book, terms)
+    elif _change(state, known, book, terms):
+        if known.status == OPEN:
+            arrive(known, book, registry, journal)
+        else:
+            await_trigger(known, book)
+        run_due_orders(book, registry, journal)
+    return known
+
+
+def _replace_in_list(state: State, order: Order, order_list: OrderList, book: OrderBook, terms: Terms) -> None:
+    """A new quantity for one order of a pair replaces both."""
+    changes = [(order, terms)]
+    refusal = None
+    partner = order_list.partner(order)
+    if partner is not None and terms.quantity != order.quantity:
+        of_partner = partner.terms()
+        of_partner.quantity = terms.quantity
+        changes.append((partner, of_partner))
+        refusal = refusal_of_change(partner, of_partner, book, names_tip=False)
+    refusal = refusal or _lack_of_funds(order_list, changes)
+    if refusal is not None:
+        _refuse_change(state, REPLACE_REJECTED, refusal.reason, order, refusal.detail)
+        return
+    moved: list[Order] = []
+    for changed, new_terms in changes:
+        if _change(state, changed, book, new_terms):
+            moved.append(changed)
+    order_list.hold()
+    start(moved, book, state.registry, state.journal)
+    run_due_orders(book, state.registry, state.journal)
+
+
+def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) -> Refusal | None:
+    settlement, account = order_list.listing.settlement, order_list.account
+    if settlement is None:
+        return None
+    fees = settlement.fees_of(account.name)
+    legs: dict[int, Leg] = {}
+    for order, terms in changes:
+        legs[order.order_id] = Leg(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
+    refusal = refusal_of_list(settlement, account, SELL, order_list.needed(SELL, legs), order_list.held_base)
+    return refusal or refusal_of_list(settlement, account, BUY, order_list.needed(BUY, legs), order_list.held_quote)
+
+
+def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
+    """Give the order its new terms, and say whether it has lost its place."""
     order.keep_entered_terms()
     settlement = book.listing.settlement
-    fees = None if settlement is None else settlement.fees_of(order.account.name)
+    order.fees = None if settlement is None else settlement.fees_of(order.account.name)
     lower_by = order.quantity - terms.quantity
-    if lower_by >= 0 and terms.differs_in_quantity_alone(order.terms()):
-        assert order.level is not None, "a live order waits somewhere"
-        order.fees = fees
+    moves = order.status != INACTIVE and (lower_by < 0 or not terms.differs_in_quantity_alone(order.terms()))
+    if moves:
+        book.withdraw(order)
+        if order.is_trailing and order.status != OPEN:
+            order.set_trailing_since(None)
+    elif order.level is not None:
         order.level.reduce(order, lower_by)
-        order.quantity = terms.quantity
-        order.renew_text()
-        journal.order_event(ORDER_REPLACED, book, order, None, NONE)
-        return order
-    book.withdraw(order)
-    order.fees = fees
     if terms.expire_time != order.expire_time:
-        registry.expiries.discard(order)
+        state.registry.expiries.discard(order)
         order.expire_time = terms.expire_time
-        registry.expiries.add(order)
+        state.registry.expiries.add(order)
     order.price = terms.price
     order.quantity = terms.quantity
     order.stop_price = terms.stop_price
     order.display_quantity = terms.display_quantity
     order.leaves_quantity = terms.quantity - order.filled_quantity
     order.renew_text()
-    journal.order_event(ORDER_REPLACED, book, order, None, NONE)
-    if order.status == UNTRIGGERED:
-        await_trigger(order, book)
-    else:
-        arrive(order, book, registry, journal)
-    run_elected_stops(book, registry, journal)
-    return order
+    state.journal.order_event(ORDER_REPLACED, book, order, None, NONE)
+    return moves
 
 
 def _refuse_change(

@@ -20,10 +20,13 @@ from mypy_extensions import i64
 
 from raftbook.engine.invariants import check_state
 from raftbook.engine.state.listing import Fees
-from raftbook.engine.state.order import OrderRequest, order_of
+from raftbook.engine.state.order import OrderList, OrderRequest, number_in, order_of
+from raftbook.engine.state.refused_orders import first_order
+from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.errors import LevelUnknownError
-from raftbook.vocabulary.codes import AUCTION, BUY, IOC, NONE, OPEN, UNTRIGGERED
+from raftbook.vocabulary.codes import AUCTION, BUY, INACTIVE, NONE, OPEN, SELL, UNTRIGGERED
+from raftbook.vocabulary.commands import NewList
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.events import Indication
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord
@@ -33,13 +36,14 @@ from raftbook.vocabulary.snapshot_rows import (
     ExchangeRow,
     MoneyRow,
     OrderRow,
+    RefusedListRow,
     RefusedOrderRow,
     plain,
     read_row,
     write_row,
 )
 from raftbook.vocabulary.turns import let_others_run
-from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL
+from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL, row_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -53,7 +57,6 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _order_id: Final = attrgetter("order_id")
-_arrival: Final = attrgetter("arrival")
 _SYMBOL: Final = OrderRow.__struct_fields__.index("symbol")
 _SIDE: Final = OrderRow.__struct_fields__.index("side")
 _FILLED_QUANTITY: Final = OrderRow.__struct_fields__.index("filled_quantity")
@@ -102,7 +105,8 @@ def take_snapshot(state: State) -> list[PlainValue]:
 def _book_to_list(book: OrderBook, known_net_quantity: int) -> list[PlainValue]:
     """`known_net_quantity` is what the closed orders in the snapshot had bought minus what they had sold."""
     closed_net_quantity: int = book.listing.closed_net_quantity  # Compiled, its own type holds only 64 bits.
-    return [
+    stops = book.stops()
+    values: list[PlainValue] = [
         plain(book.instrument),
         book.phase,
         book.sequence,
@@ -111,13 +115,24 @@ def _book_to_list(book: OrderBook, known_net_quantity: int) -> list[PlainValue]:
         plain(book.indication),
         [order.row() for order in chain(book.bids.unpriced, book.bids.orders())],
         [order.row() for order in chain(book.asks.unpriced, book.asks.orders())],
-        [order.row() for order in sorted(chain(book.buy_stops.orders(), book.sell_stops.orders()), key=_arrival)],
+        [order.row() for order in stops],
     ]
+    later: list[PlainValue] = [
+        [order.row() for order in book.inactive.values()],
+        [*book.due_lists],
+        [[stop.order_id, book.trail_of(stop).best_price(stop)] for stop in stops if stop.is_trailing],
+    ]
+    return values + later if any(later) else values
 
 
 def _refused_order_to_list(refused: RefusedOrder) -> list[PlainValue]:
-    content = refused.content._replace(not_after=refused.not_after)
-    row = RefusedOrderRow(**content._asdict(), reason=refused.reason, detail=refused.detail)
+    content = refused.content
+    if isinstance(content, NewList):
+        fields = (content.orders, content.client_list_id, content.list_type)
+        return [*plain(fields), refused.detail, refused.reason.value, refused.not_after]
+    row = RefusedOrderRow(
+        **content._replace(not_after=refused.not_after)._asdict(), reason=refused.reason, detail=refused.detail
+    )
     return write_row(RefusedOrderRow, plain(row))
 
 
@@ -194,7 +209,8 @@ def restore_into(state: State, data: object, *, use_up: bool) -> None:
             _restore_closed(state, account_name, fields)
     _register(registry, waiting)
     for item in row.refused_orders:
-        _restore_refused_order(state, read_row(RefusedOrderRow, item))
+        is_list = isinstance(item, list | tuple) and len(item) > 0 and isinstance(item[0], list | tuple)
+        _restore_refused_order(state, read_row(RefusedListRow, item) if is_list else read_row(RefusedOrderRow, item))
     if encode_plain(_money_of(state)) != encode_plain(money):
         raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
     try:
@@ -272,7 +288,7 @@ def _read_order(state: State, fields: object) -> OrderRow:
     row = read_row(OrderRow, fields)
     if row.symbol not in state.books:
         raise ValueError(f"snapshot: order {row.order_id} belongs to an unknown instrument, {row.symbol!r}")
-    is_backed = row.status in (OPEN, UNTRIGGERED) and state.books[row.symbol].listing.settlement is not None
+    is_backed = row.status in LIVE_STATUSES and state.books[row.symbol].listing.settlement is not None
     if (row.maker_fee is None) is is_backed or (row.taker_fee is None) is is_backed:
         raise ValueError(f"snapshot: order {row.order_id} has fees only if it is live and backed by money")
     return row
@@ -311,9 +327,11 @@ def _restore_book(
 
 
 def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order]], row: BookRow) -> list[Order]:
-    waiting: list[Order] = []
-    for side, orders in ((book.bids, row.bids), (book.asks, row.asks)):
-        for order in read_orders(orders):
+    bids, asks, stops, inactive = [read_orders(rows) for rows in (row.bids, row.asks, row.stops, row.inactive)]
+    waiting = bids + asks + stops + inactive
+    lists = _restore_lists(waiting)
+    for side, orders in ((book.bids, bids), (book.asks, asks)):
+        for order in orders:
             let_others_run()
             if order.status != OPEN or order.hidden_quantity >= order.leaves_quantity:
                 raise ValueError(f"snapshot: order {order.order_id} cannot rest")
@@ -322,15 +340,54 @@ def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order
                 side.unpriced.append(order)
             else:
                 side.add_at(price, order)
-            if order.time_in_force == IOC and price != NONE:
+            if waits_for_uncross(order):
                 book.until_uncross[order.order_id] = order
-            waiting.append(order)
-    for order in read_orders(row.stops):
-        if order.stop_price == NONE or order.status != UNTRIGGERED:
-            raise ValueError(f"snapshot: order {order.order_id} is no untriggered stop")
-        await_trigger(order, book)
-        waiting.append(order)
+    _restore_stops(book, stops, row)
+    for order in inactive:
+        if order.status != INACTIVE or order.order_list is None:
+            raise ValueError(f"snapshot: order {order.order_id} is no inactive order of a list")
+        book.inactive[order.order_id] = order
+    for list_id in row.due_lists:
+        if list_id not in lists or list_id in book.due_lists:
+            raise ValueError(f"snapshot: list {list_id} has no live order, or is due twice")
+        book.due_lists[list_id] = lists[list_id]
     return waiting
+
+
+def _restore_lists(waiting: list[Order]) -> dict[int, OrderList]:
+    """Link the orders of each list, and let it hold its money. Returns the lists by their ids."""
+    lists: dict[int, OrderList] = {}
+    for order in _sorted([order for order in waiting if number_in(order.tail, "list_id") != NONE], _order_id):
+        let_others_run()
+        list_id = number_in(order.tail, "list_id")
+        if list_id not in lists:
+            lists[list_id] = OrderList(order)
+        lists[list_id].add(order)
+    for list_id, order_list in lists.items():
+        let_others_run()
+        is_backed = order_list.listing.settlement is not None
+        if any(order.listing is not order_list.listing for order in order_list.orders) or (
+            is_backed and max(order_list.needed(BUY, {}), order_list.needed(SELL, {})) > MAX_INTEGER
+        ):
+            raise ValueError(f"snapshot: list {list_id} is of several instruments, or holds more than there can be")
+        order_list.hold()
+    return lists
+
+
+def _restore_stops(book: OrderBook, stops: list[Order], row: BookRow) -> None:
+    if [order_id for order_id, _ in row.best_prices] != [stop.order_id for stop in stops if stop.is_trailing]:
+        raise ValueError("snapshot: the best prices are not those of the stops that trail")
+    best_prices = dict(row.best_prices)
+    for stop in stops:
+        let_others_run()
+        if not row_of(stop.order_type).is_stop or stop.status != UNTRIGGERED:
+            raise ValueError(f"snapshot: order {stop.order_id} is no untriggered stop")
+        if stop.is_trailing:
+            book.last_arrival += 1
+            stop.arrival = book.last_arrival
+            book.trail_of(stop).add(stop, best_prices[stop.order_id])
+        else:
+            await_trigger(stop, book)
 
 
 def _restore_closed(state: State, account: str, fields: object) -> None:
@@ -387,13 +444,14 @@ def _sorted(items: Iterable[_T], order_id: Callable[[_T], int]) -> Iterator[_T]:
         yield from sorted(ranges.pop(number), key=order_id)
 
 
-def _restore_refused_order(state: State, row: RefusedOrderRow) -> None:
+def _restore_refused_order(state: State, row: RefusedOrderRow | RefusedListRow) -> None:
     content, refused_orders = row.content(), state.refused_orders
+    name = first_order(content).client_order_id
     # Sorted, the accounts come one after the other; whichever came before this one is the last to have a number.
     if refused_orders.accounts and content.account < next(reversed(refused_orders.accounts)):
         raise ValueError("snapshot: refused orders must be sorted by account")
-    if content in (refused_orders.under_id(content.account, content.client_order_id) or {}):
-        raise ValueError(f"snapshot: refused order {content.account} {content.client_order_id} occurs twice")
+    if content in (refused_orders.under_id(content.account, name) or {}):
+        raise ValueError(f"snapshot: refused order {content.account} {name} occurs twice")
     # A snapshot that lists too many is refused by the check at the end, not cut short here.
     refused_orders.remember(
         content, row.reason, row.detail, not_after=row.not_after, limit_per_account=MAX_INTEGER, limit=MAX_INTEGER

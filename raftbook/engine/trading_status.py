@@ -8,7 +8,7 @@ from raftbook.engine.state.amounts import Refusal
 from raftbook.engine.state.listing import Fees
 from raftbook.engine.trading.auction import uncross
 from raftbook.engine.trading.limits import fees_of, instrument_of
-from raftbook.engine.trading.triggers import run_elected_stops
+from raftbook.engine.trading.triggers import run_due_orders
 from raftbook.vocabulary.codes import AUCTION, CLOSED, TRADING
 from raftbook.vocabulary.types import POWERS_OF_TEN, Reason
 
@@ -69,7 +69,9 @@ def _instrument_with_assets(state: State, command: AddInstrument) -> Instrument 
 
 
 def _without_assets(instrument: Instrument) -> Instrument:
-    return instrument._replace(base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None)
+    return instrument._replace(
+        base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None
+    )
 
 
 def set_fees(state: State, command: SetFees) -> None:
@@ -79,7 +81,7 @@ def set_fees(state: State, command: SetFees) -> None:
     if book is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
         return
-    fees = fees_of(command.maker_fee, command.taker_fee)
+    fees = fees_of(command.maker_fee, command.taker_fee, book.instrument.fee_asset)
     if book.listing.settlement is None:
         fees = Refusal(Reason.INVALID_INSTRUMENT, "an instrument without assets has no fees")
     if isinstance(fees, Refusal):
@@ -127,4 +129,4 @@ def _change(state: State, book: OrderBook, status: int, *, uncrosses: bool) -> N
     if uncrosses:
         uncross(book, registry, journal)
     journal.status_changed(book, status)
-    run_elected_stops(book, registry, journal)
+    run_due_orders(book, registry, journal)

@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from raftbook.json_format import Json, event_to_json
-from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import (
     AccountEvent,
     AssetEvent,
@@ -32,8 +32,8 @@ from raftbook.vocabulary.events import (
 from raftbook.vocabulary.records import Instrument
 
 _Event = TypeVar("_Event", bound=Event)
-_MAKER: Final = dict.fromkeys(("maker_account", "maker_client_order_id", "maker_fee"))
-_TAKER: Final = dict.fromkeys(("taker_account", "taker_client_order_id", "taker_fee"))
+_MAKER: Final = dict.fromkeys(("maker_account", "maker_client_order_id", "maker_fee", "maker_fee_asset"))
+_TAKER: Final = dict.fromkeys(("taker_account", "taker_client_order_id", "taker_fee", "taker_fee_asset"))
 
 
 def accounts_of(event: Event) -> tuple[str, ...]:
@@ -81,7 +81,7 @@ def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
 
 def _is_about_orders(event: Event) -> bool:
     if isinstance(event, Rejection):
-        return isinstance(event.command, NewOrder | CancelOrder | CancelAll | ReplaceOrder)
+        return isinstance(event.command, NewOrder | NewList | CancelOrder | CancelAll | ReplaceOrder)
     return isinstance(event, OrderEvent | Trade | MassCanceled)
 
 

@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeAlias, get
 
 from msgspec import UNSET, Meta, Struct, UnsetType, defstruct
 
-from raftbook.vocabulary.commands import REFUSALS
+from raftbook.json_format.forms import OF_THE_LIST
+from raftbook.vocabulary.commands import REFUSALS, NewOrder
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderState, Rejection
 from raftbook.vocabulary.fields import Account as Account_
 from raftbook.vocabulary.fields import (
@@ -25,6 +26,7 @@ from raftbook.vocabulary.fields import (
     ClientOrderId,
     Index,
     OrderId,
+    Orders,
     Symbol,
     Time,
     Unit,
@@ -61,6 +63,8 @@ def _type_of(hint: Any) -> tuple[Any, bool]:
             return DecimalText, is_optional or arguments[1] is Unit.TIP
         if isinstance(arguments[1], Word):
             return Annotated[str, schema(arguments[1])], is_optional
+        if isinstance(arguments[1], Orders):
+            return list[RefusedListOrder], is_optional
         return list[str] if isinstance(arguments[1], Accounts) else hint, is_optional
     if hint is bool:
         return Literal[True], True
@@ -119,11 +123,20 @@ if TYPE_CHECKING:
     Trade: TypeAlias = Struct
     TransferDone: TypeAlias = Struct
     EndedOrder: TypeAlias = Struct
+    RefusedListOrder: TypeAlias = Struct
 else:
+    RefusedListOrder = struct_of(
+        "RefusedListOrder",
+        {**_fields(NewOrder, *OF_THE_LIST), "quantity": (DecimalText, True)},
+        "An order of a list that was refused, as it was entered.",
+    )
     Order = struct_of(
         "Order",
-        _fields(OrderState),
-        "An order in its current state. `average_price` is that of its trades, rounded.",
+        {**_fields(OrderState), "trigger_price": (DecimalText, True)},
+        """An order in its current state. `average_price` is that of its trades, rounded.
+
+        If you read a stop that trails, `trigger_price` is the last trade at which it would be triggered now.
+        """,
     )
     EndedOrder = struct_of(
         "EndedOrder",
@@ -202,8 +215,8 @@ _TRADE: Final = """A trade. Feeds do not include accounts and client order ids.
 If the cluster requires API keys, you see the account and client order id of your own orders only.
 """
 _PRIVATE: Final = (
-    *("maker_client_order_id", "maker_account", "maker_fee"),
-    *("taker_client_order_id", "taker_account", "taker_fee"),
+    *("maker_client_order_id", "maker_account", "maker_fee", "maker_fee_asset"),
+    *("taker_client_order_id", "taker_account", "taker_fee", "taker_fee_asset"),
 )
 """Where keys are required, only the owner of the order sees these fields of a trade."""
 
@@ -238,6 +251,7 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     If `status` is `rejected`, `reason` says why. If it is `pending`, the command has not been executed yet: `next` is
     the path that returns the final report. `origin` and `origin_sequence` are null if the command was not valid and so
     was not submitted. With `duplicate`, the same command had already been executed; `order` is its order as it is now.
+    The report of a `new_list` that was executed has `orders` in place of `order`. Every other report has `order`.
     A `warning` says why the command may not be what was meant, for example since nobody has used its account.
     """
 
@@ -246,7 +260,8 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     origin_sequence: OrderId | None
     log_index: Index | None
     timestamp: Time | UnsetType = UNSET
-    order: Order | None
+    order: Order | UnsetType | None = UNSET
+    orders: list[Order] | UnsetType = UNSET
     events: list[AnyEvent]
     reason: ReportReasonWord | UnsetType = UNSET
     detail: str | UnsetType = UNSET

@@ -23,8 +23,8 @@ import msgspec
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.decimals import Decimals
 from raftbook.json_format.fields import expected_of, invalid
-from raftbook.json_format.form_reader import command_from_values
-from raftbook.json_format.forms import FORMS, OPERATIONS, Admit, Form
+from raftbook.json_format.form_reader import command_from_values, of_list_order
+from raftbook.json_format.forms import FORMS, LIST_ORDER, OPERATIONS, Admit, Form
 from raftbook.json_format.numbers import shown
 from raftbook.json_format.typed.spellings import respelled
 from raftbook.vocabulary.commands import COMMANDS, AddInstrument, Command
@@ -54,6 +54,7 @@ _form_decoders: Final[Mapping[str, msgspec.json.Decoder[Form]]] = {
     op: msgspec.json.Decoder(form) for op, form in FORMS.items()
 }
 _fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_orders_decoder: Final = msgspec.json.Decoder(list[dict[str, msgspec.Raw]])
 
 
 def command_from_json(
@@ -87,7 +88,20 @@ def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> by
         return None
     own = respelled(fields, may_add_op=op is None)
     own.update(decided_fields(own, decimals or Decimals()))
+    if "orders" in own:
+        own["orders"] = _orders_in_own_words(own["orders"], own.get("symbol"), decimals or Decimals())
     return None if own == fields else _encoder.encode(own)
+
+
+def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> Source:
+    try:
+        given = _orders_decoder.decode(orders)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return orders
+    own = [respelled(order, may_add_op=False) for order in given]
+    for order in own:
+        order.update(decided_fields({"symbol": symbol, **order}, decimals))
+    return orders if own == given else msgspec.Raw(_encoder.encode(own))
 
 
 def decided_fields(fields: Mapping[str, Source], decimals: Decimals) -> dict[str, Source]:
@@ -147,7 +161,7 @@ def command_from_fields(
 def json_from_fields(fields: Mapping[Any, object]) -> bytes:
     """Such a mapping as a JSON object. Raises InvalidCommandError for values that no command has."""
     for name, value in fields.items():
-        if not _is_plain(value):
+        if not (_is_plain(value) or (name == "orders" and _are_orders(value))):
             raise InvalidCommandError(
                 f"{shown(name)}: not a valid value; use text, a number, true, false, null or an array of text", name
             )
@@ -157,6 +171,12 @@ def json_from_fields(fields: Mapping[Any, object]) -> bytes:
         raise InvalidCommandError(
             f"a field has a value that JSON does not support: {error}; send text or a number"
         ) from error
+
+
+def _are_orders(value: object) -> bool:
+    return isinstance(value, list | tuple) and all(
+        isinstance(order, dict) and all(_is_plain(field) for field in order.values()) for order in value
+    )
 
 
 def _is_plain(value: object) -> bool:
@@ -239,6 +259,7 @@ def _decoder_for(op: str) -> msgspec.json.Decoder[Form]:
 _MISSING_PATTERN: Final = re.compile(r"Object missing required field `(\w+)`")
 _UNKNOWN_PATTERN: Final = re.compile(r"Object contains unknown field `(.*?)`(?: - at .*)?", re.DOTALL)
 _FIELD_PATTERN: Final = re.compile(r"(.*?) - at `\$\.(\w+)`", re.DOTALL)
+_LIST_ORDER_PATTERN: Final = re.compile(r"(.*) - at `\$\.orders\[(\d+)\](\.\w+)?`", re.DOTALL)
 _TYPE_PATTERN: Final = re.compile(r"Expected `([^`]+)`, got `([^`]+)`")
 _VALUE_PATTERN: Final = re.compile(r"Invalid value '(.*)'", re.DOTALL)
 
@@ -252,6 +273,9 @@ def _explained(error: Exception, op: str | None, known: Iterable[str]) -> Invali
         return InvalidCommandError("the JSON contains bytes that are not valid UTF-8; send JSON in UTF-8")
     if not isinstance(error, msgspec.ValidationError):
         return InvalidCommandError(f"not valid JSON: {text}; send one complete JSON object in UTF-8")
+    if match := _LIST_ORDER_PATTERN.fullmatch(text):
+        of_order = msgspec.ValidationError(f"{match[1]} - at `${match[3]}`" if match[3] else match[1])
+        return of_list_order(int(match[2]), _explained(of_order, "new", LIST_ORDER.__struct_fields__))
     if match := _MISSING_PATTERN.match(text):
         return invalid(match[1], "missing", _expectation(match[1], op) or "")
     if match := _UNKNOWN_PATTERN.fullmatch(text):

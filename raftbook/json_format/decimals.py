@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 Pair: TypeAlias = tuple[int, int]
 """The decimals of prices and of quantities."""
 
-_MONEY: Final = ("price", "tick_size", "spend", "notional", "amount", "credit_limit")
+_MONEY: Final = ("price", "tick_size", "spend", "proceeds", "notional", "amount", "credit_limit")
 """How the names of the fields end that may have a currency sign."""
 _AMOUNTS: Final = (*_MONEY, "quantity", "size")
 """How the names of the fields end whose decimals an instrument or an asset fixes."""
@@ -88,7 +88,7 @@ class Decimals:
             return pair[0]
         if field.endswith(("quantity", "lot_size")):
             return pair[1]
-        return sum(pair) if field.endswith(("spend", "notional")) else None
+        return sum(pair) if field.endswith(("spend", "proceeds", "notional")) else None
 
     def _of_command(self, command: Mapping[str, object]) -> Pair | None:
         price, quantity = command.get("price_decimals"), command.get("quantity_decimals")

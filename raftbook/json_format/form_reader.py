@@ -10,10 +10,30 @@ from mypy_extensions import i64
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
-from raftbook.json_format.forms import HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form
-from raftbook.vocabulary.commands import COMMANDS, AddInstrument, AddNode, Command, CreateKey, NewOrder, Uncross
+from raftbook.json_format.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form
+from raftbook.vocabulary.commands import (
+    COMMANDS,
+    NO_QUANTITY,
+    AddInstrument,
+    AddNode,
+    Command,
+    CreateKey,
+    NewList,
+    NewOrder,
+    Uncross,
+)
 from raftbook.vocabulary.fields import fields_of
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Number, OrderType, Role, TimeInForce, TradingStatus, row_of
+from raftbook.vocabulary.types import (
+    ALL_ACCOUNTS,
+    MOST_LIST_ORDERS,
+    ListType,
+    Number,
+    OrderType,
+    Role,
+    TimeInForce,
+    TradingStatus,
+    row_of,
+)
 
 
 @final
@@ -36,6 +56,7 @@ class _FormReader:
 
 
 _READERS: Final[dict[type[Form], _FormReader]] = {}
+_ORDER_READER: Final = _FormReader(FORMS["new"])
 _UNSET: Final[object] = UNSET
 _LIMIT: Final = OrderType.LIMIT
 _MARKET: Final = OrderType.MARKET
@@ -48,6 +69,8 @@ _QUANTITY: Final = 7
 _POST_ONLY: Final = 8
 _EXPIRE_TIME: Final = 12
 _SPEND: Final = 14
+_PROCEEDS: Final = 19
+assert NewOrder._fields[_PROCEEDS] == "proceeds"
 _new_tuple: Final[Any] = tuple.__new__
 _SYMBOL: Final = FieldReader("symbol", SYMBOL.kind, may_be_null=False)
 
@@ -76,6 +99,8 @@ def command_from_values(
         _complete_order(values, generate_client_order_id)
     elif reader.names_order:
         _complete_change(values)
+    elif reader.command is NewList:
+        _complete_list(values, generate_client_order_id)
     else:
         _complete(reader.command, values)
     # What `command(*values)` does, in half the time.
@@ -90,7 +115,7 @@ def command_from_values(
 def _complete_order(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
     """Fills in defaults. `values` are in the order of the fields of NewOrder.
 
-    An order with `spend` is a market order. An order with an `expire_time` is `gtd`, and others as their type says.
+    An order for an amount is a market order. An order with an `expire_time` is `gtd`, and others as their type says.
     """
     if values[_ACCOUNT] is None:
         values[_ACCOUNT] = DEFAULT_ACCOUNT
@@ -98,19 +123,59 @@ def _complete_order(values: list[Any], generate_client_order_id: Callable[[], st
         if generate_client_order_id is None:
             raise invalid("client_order_id", "missing", expected_of("client_order_id") or "")
         values[_CLIENT_ORDER_ID] = generate_client_order_id()
-    spend = values[_SPEND]
-    if (values[_QUANTITY] is None) == (spend is None):
-        if spend is None:
-            raise invalid("quantity", "missing", expected_of("quantity") or "")
-        raise InvalidCommandError("quantity, spend: both are given; give one of them", "spend")
-    if spend is not None:
-        values[_QUANTITY] = Number(0, 0)
+    has_amount = values[_SPEND] is not None or values[_PROCEEDS] is not None
+    if has_amount:
+        given = [NewOrder._fields[at] for at in (_QUANTITY, _SPEND, _PROCEEDS) if values[at] is not None]
+        if len(given) > 1:
+            raise InvalidCommandError(f"{given[0]}, {given[1]}: both are given; give one of them", given[1])
+        values[_QUANTITY] = NO_QUANTITY
+    elif values[_QUANTITY] is None:
+        raise invalid("quantity", "missing", expected_of("quantity") or "")
     if values[_ORDER_TYPE] is None:
-        values[_ORDER_TYPE] = _LIMIT if spend is None else _MARKET
+        values[_ORDER_TYPE] = _MARKET if has_amount else _LIMIT
     if values[_TIME_IN_FORCE] is None:
         expires = values[_EXPIRE_TIME] is not None
         values[_TIME_IN_FORCE] = TimeInForce.GTD if expires else row_of(values[_ORDER_TYPE]).time_in_force
     values[_POST_ONLY] = values[_POST_ONLY] or False
+
+
+def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
+    """Fills in defaults, and reads the orders. `values` are in the order of the fields of NewList."""
+    symbol, account, name, list_type, items, not_after = values
+    if name is None:
+        if generate_client_order_id is None:
+            raise invalid("client_list_id", "missing", expected_of("client_list_id") or "")
+        name = generate_client_order_id()
+    if not 0 < len(items) <= MOST_LIST_ORDERS:
+        raise invalid("orders", f"{len(items)} orders are given", expected_of("orders") or "")
+    account = account or DEFAULT_ACCOUNT
+    orders = []
+    for place, item in enumerate(items):
+        defaults = {"symbol": symbol, "account": account, "client_order_id": f"{name}-{place + 1}"}
+        try:
+            orders.append(_order_of_list(item, defaults, is_exit=place > 0 and list_type is not ListType.OCO))
+        except InvalidCommandError as error:
+            raise of_list_order(place, error) from error
+    values[:] = [symbol, account, name, list_type, tuple(orders), not_after]
+
+
+def _order_of_list(item: object, defaults: dict[str, Any], *, is_exit: bool) -> NewOrder:
+    values: list[Any] = []
+    for name, field in zip(NewOrder._fields, _ORDER_READER.fields, strict=True):
+        given = getattr(item, name, None)
+        values.append(defaults.get(name) if given is None or given is _UNSET else field.read(given))
+    if is_exit and values[_QUANTITY] is None and values[_SPEND] is None and values[_PROCEEDS] is None:
+        values[_QUANTITY] = NO_QUANTITY
+    _complete_order(values, None)
+    return NewOrder(*values)
+
+
+def of_list_order(place: int, error: InvalidCommandError) -> InvalidCommandError:
+    """The error of a new order, for the order at this place in a list."""
+    text = str(error)
+    if error.field is None or not text.startswith(error.field):
+        return InvalidCommandError(f"orders[{place}]: {text}", f"orders[{place}]")
+    return InvalidCommandError(f"orders[{place}].{text}", f"orders[{place}].{error.field}")
 
 
 def _complete_change(values: list[Any]) -> None:

@@ -6,7 +6,7 @@ have conditions for the node that takes it. A field that is `null` counts as mis
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar, cast
 
 import msgspec
@@ -22,12 +22,13 @@ from raftbook.vocabulary.commands import (
     CancelOrder,
     Command,
     CreateKey,
+    NewList,
     NewOrder,
     ReplaceOrder,
     Uncross,
 )
-from raftbook.vocabulary.fields import Accounts, Amount, Field, Word, fields_of, pattern_of, schema
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER
+from raftbook.vocabulary.fields import Accounts, Amount, Field, Orders, Word, fields_of, pattern_of, schema
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_LIST_ORDERS
 
 
 class Conditions(NamedTuple):
@@ -49,6 +50,7 @@ HAVE_DEFAULTS: Final = (
     *[(kind, "account") for kind in OF_TRADERS],
     *[(NewOrder, name) for name in ("client_order_id", "order_type", "time_in_force", "quantity", "post_only")],
     *[(AddInstrument, name) for name in ("tick_size", "lot_size")],
+    (NewList, "client_list_id"),
     (Uncross, "status"),
     (CreateKey, "accounts"),
     (AddNode, "is_voter"),
@@ -85,10 +87,31 @@ def _form_field(field: Field, *, is_optional: bool) -> tuple[str, Any, Any] | tu
         hint = Annotated[str, schema(kind)]
     elif isinstance(kind, Accounts):
         hint = Annotated[list[str], schema(kind)]
+    elif isinstance(kind, Orders):
+        orders: Any = list
+        hint = Annotated[orders[LIST_ORDER], Meta(extra_json_schema={"minItems": 1, "maxItems": MOST_LIST_ORDERS})]
     if field.added is not None:
         level, description = field.added
         hint = Annotated[hint, Meta(description=f"{description} From feature level {level} on.")]
     return (name, hint | None, None) if is_optional else (name, hint)
+
+
+def _form_fields(command: type[Command], fields: Iterable[Field]) -> list[Any]:
+    return [
+        _form_field(field, is_optional=field.is_optional or (command, field.name) in HAVE_DEFAULTS) for field in fields
+    ]
+
+
+OF_THE_LIST: Final = ("symbol", "account", "not_after")
+"""The fields of a new order that JSON gives to its list."""
+LIST_ORDER: Final[Any] = msgspec.defstruct(
+    "ListOrderForm",
+    _form_fields(NewOrder, [field for field in fields_of(NewOrder) if field.name not in OF_THE_LIST]),
+    module=__name__,
+    namespace={"__doc__": "An order of a list. Without a client order id, it gets that of the list and -1, -2 or -3."},
+    kw_only=True,
+    forbid_unknown_fields=True,
+)
 
 
 class Form(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
@@ -121,10 +144,7 @@ def form_of(op: str, base: type[_FormT]) -> type[_FormT]:
         fields = (*fields, SYMBOL._replace(is_optional=True))
     form: Any = msgspec.defstruct(
         f"{command.__name__}{base.__name__}",
-        [
-            _form_field(field, is_optional=field.is_optional or (command, field.name) in HAVE_DEFAULTS)
-            for field in fields
-        ],
+        _form_fields(command, fields),
         bases=(base,),
         module=__name__,
         namespace={"__doc__": command.__doc__},

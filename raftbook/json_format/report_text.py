@@ -28,6 +28,7 @@ from raftbook.json_format.shapes import (
     JOINED,
     NOT_AFTER,
     NUMBER,
+    ORDERS,
     PRICE,
     SHAPES,
     SYMBOL,
@@ -40,7 +41,7 @@ from raftbook.json_format.shapes import (
 )
 from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
 from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, encode_plain
+from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, are_orders, encode_plain
 from raftbook.vocabulary.events import OrderState, Rejection
 from raftbook.vocabulary.execution import APART
 from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
@@ -310,7 +311,10 @@ class EventText:
         out.write(self._place.text)
         if execution.order_at <= APART:
             self.read(result.orders, APART - execution.order_at)
-            self.order(_ORDER_MEMBER)
+            if are_orders(self.raw, self.at):
+                self._orders()
+            else:
+                self.order(_ORDER_MEMBER)
             self.read(result.events, execution.first)
         else:
             self.read(result.events, execution.order_at)
@@ -341,6 +345,13 @@ class EventText:
         out.write(self._order_terms)
         out.write(self._order_amounts)
         out.append(125)
+
+    def _orders(self) -> None:
+        """Those of a list."""
+        self.out.write(b',"orders":[')
+        for place in range(self._length()):
+            self.order(b",{" if place else b"{")
+        self.out.append(93)
 
     def _read_order(self) -> None:
         """Makes the JSON of the next order, unless it is that of the last one."""
@@ -474,6 +485,9 @@ class EventText:
             self._not_after = self._any_integer()
         elif kind == DETAIL:
             self._text()  # The refusal of malformed bytes has the same detail.
+        elif kind == ORDERS:
+            out.write(name)
+            self._refused_orders(out)
         else:
             assert kind == TEXTS, "refusals are written by themselves"
             out.write(name)
@@ -492,20 +506,35 @@ class EventText:
             separator = 44
         out.append(93)
 
+    def _new_order(self, out: BytesWriter, first: i64, end: i64) -> None:
+        """As `_fields`, for a new order that may have no quantity."""
+        self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, _QUANTITY_AT)
+        first = _QUANTITY_AT
+        if self.raw[self.at : self.at + 3] == b"\x92\x00\x00":
+            self.at += 3
+            first += 1
+        self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, end)
+
+    def _refused_orders(self, out: BytesWriter) -> None:
+        """Those of a list, without its symbol and account."""
+        for place in range(self._length()):
+            length = self._length()
+            self.at = after_fields(self.raw, self.at, _NAME_AT)
+            fields = BytesWriter()
+            self._new_order(fields, _NAME_AT, length)
+            out.write((b",{" if place else b"[{") + fields.getvalue()[1:] + b"}")
+        out.append(93)
+
     def _refusal(self) -> None:
         """The fields of the refused command, and why it was refused."""
         out = self.out
         length = self._length()
         number = self._integer()
         self._not_after = 0
-        first: i64 = 0
         if number == NEW_ORDER and length >= _WITH_SPEND:
-            self._fields(out, COMMAND_SHAPES[number], 0, _QUANTITY_AT)
-            first = _QUANTITY_AT
-            if self.raw[self.at : self.at + 3] == b"\x92\x00\x00":
-                self.at += 3  # `spend` stands in place of the quantity [0, 0].
-                first += 1
-        self._fields(out, COMMAND_SHAPES[number], first, length - 1)
+            self._new_order(out, 0, length - 1)
+        else:
+            self._fields(out, COMMAND_SHAPES[number], 0, length - 1)
         self._read_reason(is_command=number != 0)
         out.write(b',"status":"rejected"')
         out.write(self._reason)
@@ -546,6 +575,7 @@ _REASONS: Final[dict[bytes, bytes]] = {}
 _MOST_REASONS: Final = 1_000
 _REFUSAL: Final = SHAPES[Rejection]
 _DUPLICATE: Final = b',"duplicate":'
+_NAME_AT: Final = NewOrder._fields.index("client_order_id")
 _QUANTITY_AT: Final = NewOrder._fields.index("quantity")
 _WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
 """The length of a refused order with `spend`, with its type."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Union, final, get_args, get_
 
 from raftbook.vocabulary.commands import COMMAND_CLASSES
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderState
-from raftbook.vocabulary.fields import Text, Unit
+from raftbook.vocabulary.fields import Orders, Text, Unit
 from raftbook.vocabulary.records import RECORDS
 from raftbook.vocabulary.types import Number, Reason, SelfTradePrevention
 
@@ -54,7 +54,10 @@ NOT_AFTER: Final = 20
 DETAIL: Final = 21
 """Text that may need any escape."""
 
-JOINED: Final = 22
+ORDERS: Final = 22
+"""Those of a list."""
+
+JOINED: Final = 23
 """A word whose text is part of that of the word before it."""
 
 WORD: Final = 32
@@ -108,6 +111,8 @@ def _kind(name: str, hint: object, integer: int) -> int:
         hint, declared, *_ = get_args(hint)
         if isinstance(declared, Unit):
             return _OF_TRADES.get(name) or _UNITS[declared]
+        if isinstance(declared, Orders):
+            return ORDERS
         if isinstance(declared, Text) and declared.pattern.search('"\\'):
             return ESCAPED
     if hint is str:

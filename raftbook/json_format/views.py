@@ -14,7 +14,7 @@ import msgspec
 from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.json_format.numbers import decimal_text, number_text
 from raftbook.json_format.report_text import event_text, order_text, record_text, report_bytes
-from raftbook.vocabulary.commands import COMMANDS, Command, Malformed
+from raftbook.vocabulary.commands import COMMANDS, NO_QUANTITY, Command, Malformed, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import encode_event, encode_plain
 from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Event, Indication, OrderState, Trade
 from raftbook.vocabulary.execution import Execution
@@ -130,9 +130,20 @@ def command_to_json(command: Command) -> Json:
     for name, value in zip(command._fields, command, strict=True):
         if value is not None and value is not False:
             json[name] = _as_json(value)
-    if "spend" in json:
+    if "spend" in json or ("proceeds" in json and isinstance(command, NewOrder) and command.quantity == NO_QUANTITY):
         del json["quantity"]
+    if isinstance(command, NewList):
+        json["orders"] = [_order_of_list(order, command) for order in command.orders]
     return json
+
+
+def _order_of_list(order: NewOrder, command: NewList) -> Json:
+    """It keeps a symbol or an account that is not that of its list, so that whoever reads it refuses it."""
+    json = command_to_json(order)
+    of_list: Json = {"op": "new", "symbol": command.symbol, "account": command.account}
+    if order.quantity == NO_QUANTITY:
+        json.pop("quantity", None)
+    return {name: value for name, value in json.items() if of_list.get(name) != value}
 
 
 def _as_json(value: Any) -> object:

@@ -30,6 +30,16 @@ BELOW: Final = 2
 SAME_SIDE: Final = 1
 OTHER_SIDE: Final = 2
 
+TRIGGER: Final = 1
+REFUSE: Final = 2
+
+OCO: Final = 1
+OTO: Final = 2
+OTOCO: Final = 3
+
+QUOTE: Final = 1
+RECEIVED: Final = 2
+
 GTC: Final = 1
 IOC: Final = 2
 FOK: Final = 3
@@ -48,6 +58,7 @@ CANCELED: Final = 3
 REJECTED: Final = 4
 EXPIRED: Final = 5
 UNTRIGGERED: Final = 6
+INACTIVE: Final = 7
 
 TRADING: Final = 1
 HALTED: Final = 2
@@ -95,6 +106,8 @@ FEES_CHANGED: Final = 31
 FEES_REJECTED: Final = 32
 ACCOUNT_CHANGED: Final = 33
 ACCOUNT_REJECTED: Final = 34
+ORDER_ACTIVATED: Final = 35
+LIST_REJECTED: Final = 36
 
 ORDER_FILLED: Final = 0
 """An events.OrderFilled begins with it. It is no event."""

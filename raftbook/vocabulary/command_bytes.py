@@ -7,7 +7,7 @@ commands of older releases are still valid. A form that is longer than needed is
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import Any, Final, final
+from typing import Any, Final, cast, final
 
 from librt.strings import BytesWriter
 from mypy_extensions import i64
@@ -17,32 +17,41 @@ from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
     FIRST_LEVELS,
     FROZEN_FIELDS,
+    NO_QUANTITY,
     TAIL,
     UNKNOWN_TYPE,
     Command,
     Malformed,
+    NewList,
+    NewOrder,
     field_counts,
 )
-from raftbook.vocabulary.fields import Accounts, Amount, Field, Flag, Text, Whole, Word, fields_of
+from raftbook.vocabulary.fields import Accounts, Amount, Field, Flag, Orders, Text, Whole, Word, fields_of
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
+    LONG_COMMANDS_LEVEL,
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
+    MOST_LIST_ORDERS,
     NEWEST_LEVEL,
     Number,
 )
 
 COMMAND_VERSION: Final = 1
 
-MAX_COMMAND_BYTES: Final = 512
-"""A longer command is refused. The longest valid one, an `add_node`, has 480 bytes."""
+MAX_COMMAND_BYTES: Final = 1024
+"""A longer command is refused. No list whose fields go together is longer."""
+_MAX_BYTES_WITHOUT_LISTS: Final = 512
 
 _MAX_COMMAND_DEPTH: Final = 4
 _NO_QUANTITY: Final = [0, 0]
 COMMAND_FIELDS: Final = [() if kind is Malformed else fields_of(kind) for kind in COMMAND_CLASSES]
 """By the number of the command."""
+_ORDER_FIELDS: Final = fields_of(NewOrder)
+_AMOUNTS_AT: Final = [NewOrder._fields.index(name) for name in ("spend", "proceeds")]
+_NEW_LIST: Final[i64] = COMMAND_CLASSES.index(NewList)
 
 
 @final
@@ -74,6 +83,13 @@ def field_count(command: Command) -> int:
     return _FORMS[type(command)].count_of(command)
 
 
+def with_short_orders(command: NewList) -> tuple[Any, ...]:
+    """The fields of a list as the log has them: each of its orders has as many fields as it would have alone."""
+    orders: list[tuple[Any, ...]] = [*command.orders]
+    short = [order[: _FORMS[NewOrder].count_of(order)] for order in orders]
+    return command.symbol, command.account, command.client_list_id, command.list_type, short, command.not_after
+
+
 def encode_command(command: Command, default_not_after: int | None = None) -> bytes:
     """Canonical CBOR of a command whose fields have the right types and ranges. O(size).
 
@@ -82,6 +98,8 @@ def encode_command(command: Command, default_not_after: int | None = None) -> by
     form = _FORMS[type(command)]
     assert form.number > 0, "a Malformed has no encoding"
     fields: tuple[Any, ...] = command
+    if form.number == _NEW_LIST:
+        fields = with_short_orders(cast("NewList", command))
     count = form.count_of(fields)
     not_after_at: i64 = form.counts[0] - 1
     out = BytesWriter()
@@ -100,8 +118,9 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
     `encode_command(decode_command(raw)) == raw` for every result that is not Malformed. At a lower `feature_level`, the
     result is what releases of that level make of the bytes.
     """
-    if len(raw) > MAX_COMMAND_BYTES:
-        return Malformed(f"longer than {MAX_COMMAND_BYTES} bytes")
+    most_bytes = MAX_COMMAND_BYTES if feature_level >= LONG_COMMANDS_LEVEL else _MAX_BYTES_WITHOUT_LISTS
+    if len(raw) > most_bytes:
+        return Malformed(f"longer than {most_bytes} bytes")
     try:
         items = load(raw, _MAX_COMMAND_DEPTH)
     except Exception:  # noqa: BLE001 - cbor2 may raise anything on arbitrary bytes.
@@ -173,12 +192,10 @@ def _read(field: Field, value: object, values: list[object], feature_level: int)
         if (value is None) == (values[2] is None):
             raise _InvalidFieldError("exactly one of order_id and client_order_id must name the order")
         is_optional = is_optional and value is None
-    # `spend` is the last of the frozen fields.
-    has_spend = len(values) == FROZEN_FIELDS or (len(values) > FROZEN_FIELDS and values[FROZEN_FIELDS - 1] is not None)
-    if name == "quantity" and has_spend:
+    if name == "quantity" and (amount := _amount_in(values)):
         if value != _NO_QUANTITY:
-            raise _InvalidFieldError("quantity must be [0, 0] in an order with spend")
-        return Number(0, 0)
+            raise _InvalidFieldError(f"quantity must be [0, 0] in an order with {amount}")
+        return NO_QUANTITY
     if value is None and is_optional:
         return None
     if isinstance(kind, Text):
@@ -201,8 +218,44 @@ def _read(field: Field, value: object, values: list[object], feature_level: int)
         if type(value) is not bool:
             raise _InvalidFieldError(f"{name} must be true or false")
         return value
+    if isinstance(kind, Orders):
+        return _read_orders(value, values, feature_level)
     assert isinstance(kind, Accounts)
     return _read_accounts(value)
+
+
+def _amount_in(values: list[object]) -> str:
+    """The name of the field that a new order has instead of a quantity, or ""."""
+    for at in _AMOUNTS_AT:
+        if len(values) == at + 1 or (len(values) > at and values[at] is not None):
+            return _ORDER_FIELDS[at].name
+    return ""
+
+
+def _read_orders(items: object, of_list: list[object], feature_level: int) -> tuple[NewOrder, ...]:
+    """Each may have the quantity [0, 0]. `of_list` begins with the symbol and the account."""
+    if type(items) is not list or not 0 < len(items) <= MOST_LIST_ORDERS:
+        raise _InvalidFieldError(f"orders must be an array of at most {MOST_LIST_ORDERS} orders")
+    orders = []
+    for values in items:
+        if type(values) is not list or len(values) not in field_counts(NewOrder, feature_level):
+            raise _InvalidFieldError("wrong number of fields for an order of a list")
+        read: list[Any] = []
+        for field, value in zip(_ORDER_FIELDS, values, strict=False):
+            has_none = field.name == "quantity" and value == _NO_QUANTITY
+            read.append(NO_QUANTITY if has_none else _read(field, value, values, feature_level))
+        order = NewOrder(*read)
+        if not belongs_to_list(order, of_list[0], of_list[1]):
+            raise _InvalidFieldError(NOT_OF_ITS_LIST)
+        orders.append(order)
+    return tuple(orders)
+
+
+NOT_OF_ITS_LIST: Final = "each order must have the symbol and the account of its list, and no not_after"
+
+
+def belongs_to_list(order: NewOrder, symbol: object, account: object) -> bool:
+    return order.symbol == symbol and order.account == account and order.not_after is None
 
 
 def _read_word(name: str, kind: Word, value: object) -> object:

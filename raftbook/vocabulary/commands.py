@@ -18,11 +18,13 @@ from msgspec import defstruct
 
 from raftbook.vocabulary.fields import (
     ANY_NUMBER,
+    LABEL,
     Account,
     Added,
     Address,
     Amount,
     Asset,
+    ClientListId,
     ClientOrderId,
     Count,
     Decimals,
@@ -32,6 +34,7 @@ from raftbook.vocabulary.fields import (
     KeyName,
     NodeId,
     OrderId,
+    Orders,
     PublicKey,
     Reference,
     StatusAfterAuction,
@@ -47,6 +50,9 @@ from raftbook.vocabulary.types import (
     NEWEST_LEVEL,
     AccountStatus,
     EventKind,
+    FeeAsset,
+    IfReached,
+    ListType,
     Number,
     OrderType,
     Peg,
@@ -55,6 +61,7 @@ from raftbook.vocabulary.types import (
     Side,
     TimeInForce,
     TradingStatus,
+    Trigger,
 )
 
 _MAKER_FEE: Final = Amount(
@@ -66,6 +73,7 @@ _MAKER_FEE: Final = Amount(
 _TAKER_FEE: Final = Amount(
     "In percent of what a trade costs. Default: 0.", "0.1", lowest=0, unit="percent as a decimal number"
 )
+_FEE_ASSET: Final = Added(4, "With `received`, a buyer pays its fee in the asset that it buys. Default: quote.")
 _PRICE_BAND: Final = Amount(
     "How far an order's price may be from the last trade, in percent. A trade outside the band starts an auction.",
     "5",
@@ -74,12 +82,23 @@ _PRICE_BAND: Final = Amount(
 _MARKET_PROTECTION: Final = Amount(
     "How far from the best price a market order may trade, in percent.", "2.5", unit="percent as a decimal number"
 )
+_TRIGGER: Final = Added(
+    4, "Trigger the stop by a trade above or below its stop price. Default: above for a buy, below for a sell."
+)
+_TRAILING_PERCENT: Final = Amount(
+    "Makes a stop trail: it is triggered so many percent behind the best trade, from 0.01 to 99.99.",
+    "1.5",
+    unit="percent as a decimal number",
+)
+_PROCEEDS: Final = Amount("Instead of a quantity: how much to sell for, before the fee.", "100.00")
+_IF_REACHED: Final = Added(4, "What to do if the condition of the stop holds already. Default: trigger.")
+_GENERATION: Final = Added(4, "Use the client order id again, if its order has ended and had a lower generation.")
 
 
 class NewOrder(NamedTuple):
     """Without `self_trade_prevention`, the instrument's mode applies.
 
-    A market order to buy may have `spend` instead of a quantity. In the log, its `quantity` is then [0, 0].
+    A market order may have `spend` or `proceeds` instead of a quantity. In the log, its `quantity` is then [0, 0].
     """
 
     symbol: Symbol
@@ -107,6 +126,12 @@ class NewOrder(NamedTuple):
         | None
     ) = None
     peg_offset: Annotated[int, Whole(0, 100), Added(4, "With a peg: how many price levels to skip.")] | None = None
+    trigger: Annotated[Trigger, Word(Trigger), _TRIGGER] | None = None
+    trailing_percent: Annotated[Number, _TRAILING_PERCENT, Added(4)] | None = None
+    proceeds: Annotated[Number, _PROCEEDS, Added(4)] | None = None
+    if_reached: Annotated[IfReached, Word(IfReached), _IF_REACHED] | None = None
+    generation: Annotated[int, Whole(1), _GENERATION] | None = None
+    label: Annotated[str, LABEL, Added(4, "A text of your own. The exchange only stores it.")] | None = None
 
 
 FROZEN_FIELDS: Final = NewOrder._fields.index("spend") + 1
@@ -129,8 +154,23 @@ def with_tail(struct: _Class) -> _Class:
     return cast("_Class", longer)
 
 
-def without_tail(order: NewOrder) -> NewOrder:
-    return NewOrder._make((*order[:FROZEN_FIELDS], *[None] * len(TAIL)))
+NO_QUANTITY: Final = Number(0, 0)
+"""The `quantity` of a new order that leaves it to the exchange."""
+
+
+class NewList(NamedTuple):
+    """Enters two or three orders of one account in one instrument, all or none.
+
+    `oco` has a pair, of which one cancels the other. `oto` has an entry, and an exit that starts when the entry is
+    filled. `otoco` has an entry and a pair of exits. An exit without a quantity gets that of the entry.
+    """
+
+    symbol: Symbol
+    account: Account
+    client_list_id: ClientListId
+    list_type: ListType
+    orders: Annotated[tuple[NewOrder, ...], Orders()]
+    not_after: Time | None = None
 
 
 class CancelOrder(NamedTuple):
@@ -191,6 +231,7 @@ class AddInstrument(NamedTuple):
     taker_fee: Annotated[Number, _TAKER_FEE] | None = None
     fee_account: Account | None = None
     max_notional: Annotated[Number, Amount("The largest price times quantity.", "100000")] | None = None
+    fee_asset: Annotated[FeeAsset, Word(FeeAsset), _FEE_ASSET] | None = None
 
 
 class SetStatus(NamedTuple):
@@ -378,6 +419,7 @@ Command = (
     | SetCredit
     | SetAccountStatus
     | CancelAfter
+    | NewList
     | Malformed
 )
 
@@ -437,6 +479,7 @@ TABLE: Final = (
     Row(20, "set_credit", SetCredit, 3, Role.ADMIN, False, Route.CLUSTER, EventKind.ACCOUNT_REJECTED),
     Row(21, "set_account_status", SetAccountStatus, 3, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
     Row(22, "cancel_after", CancelAfter, 3, Role.TRADE, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
+    Row(23, "new_list", NewList, 4, Role.TRADE, True, Route.SYMBOL, EventKind.LIST_REJECTED),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
@@ -451,7 +494,7 @@ OF_TRADERS: Final[tuple[type[Any], ...]] = tuple(row.kind for row in TABLE if ro
 FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},
     ReplaceOrder: {6: 1, 9: 1},
-    AddInstrument: {6: 1, 13: 1, 19: 3},
+    AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4},
 }
 """The numbers of fields that a command may have, each with the first feature level that allows it.
 

@@ -8,7 +8,13 @@ from __future__ import annotations
 from operator import index
 from typing import Any, Final, final
 
-from raftbook.vocabulary.command_bytes import COMMAND_FIELDS, fault_of_tail, field_count
+from raftbook.vocabulary.command_bytes import (
+    COMMAND_FIELDS,
+    NOT_OF_ITS_LIST,
+    belongs_to_list,
+    fault_of_tail,
+    field_count,
+)
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
     FROZEN_FIELDS,
@@ -16,12 +22,13 @@ from raftbook.vocabulary.commands import (
     Command,
     Entry,
     Malformed,
+    NewList,
     NewOrder,
     ReplaceOrder,
     Run,
 )
-from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Time, Whole, Word
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
+from raftbook.vocabulary.fields import Amount, Field, Flag, Orders, Text, Time, Whole, Word
+from raftbook.vocabulary.types import CLIENT_LIST_ID_PATTERN, MAX_DECIMALS, MAX_INTEGER, MOST_LIST_ORDERS, Number
 
 _MOST_CHARACTERS: Final = 10_000
 """Events cannot hold much longer texts."""
@@ -57,9 +64,25 @@ def converted(command: Command) -> Command:
     elif getattr(result, "spend", None) is not None and result.quantity != (0, 0):
         result = Malformed("quantity must be Number(0, 0) in an order with spend")
     elif kind is NewOrder and field_count(result) > FROZEN_FIELDS:
+        if result.proceeds is not None and result.quantity != (0, 0):
+            return Malformed("quantity must be Number(0, 0) in an order with proceeds")
         result = fault_of_tail(result) or result
+    elif kind is NewList:
+        result = _with_converted_orders(result)
     typed: Command = result
     return typed
+
+
+def _with_converted_orders(command: Any) -> Any:
+    orders: list[Any] = [converted(order) for order in command.orders]
+    for number, order in enumerate(orders, 1):
+        if isinstance(order, Malformed):
+            return Malformed(f"order {number}: {order.detail}")
+        if not belongs_to_list(order, command.symbol, command.account):
+            return Malformed(NOT_OF_ITS_LIST)
+    if CLIENT_LIST_ID_PATTERN.fullmatch(command.client_list_id) is None:
+        return Malformed("client_list_id must be 1 to 62 printable ASCII characters without spaces")
+    return command._replace(orders=tuple(orders))
 
 
 def _with_one_id(command: Any) -> Any:
@@ -92,6 +115,8 @@ class _Converter:
             self.convert, self.expected = _time if field.type is Time else index, "an integer"
         elif isinstance(kind, Flag):
             self.convert, self.expected = {None: False, False: False, True: True}.__getitem__, "True or False"
+        elif isinstance(kind, Orders):
+            self.convert, self.expected = _orders, f"a tuple of 2 or {MOST_LIST_ORDERS} NewOrder"
         else:
             self.convert, self.expected = _texts, "a tuple of strings"
 
@@ -106,6 +131,13 @@ def _text(value: Any) -> str:
 
 def _texts(values: Any) -> tuple[str, ...]:
     return tuple([_text(value) for value in values])
+
+
+def _orders(values: Any) -> tuple[Any, ...]:
+    orders = tuple(values)
+    if not 0 < len(orders) <= MOST_LIST_ORDERS or not all(isinstance(order, NewOrder) for order in orders):
+        raise ValueError("not the orders of a list")
+    return orders
 
 
 def _time(value: Any) -> int:

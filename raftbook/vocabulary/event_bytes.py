@@ -16,8 +16,8 @@ from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, w
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, NEGATIVE, NULL, TEXT, UNSIGNED, head_at, size_of_string
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.command_bytes import field_count
-from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, field_counts
+from raftbook.vocabulary.command_bytes import field_count, with_short_orders
+from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, NewList, field_counts
 from raftbook.vocabulary.events import EVENT_CLASSES, Event, OrderState, Rejection, Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind, Reason
@@ -170,17 +170,27 @@ def write_malformed(out: BytesWriter, command: Malformed) -> None:
 
 # --- Single fields, read where they stand ----------------------------------------------------------------------------
 
-_SIZES: Final = bytes([1] * 0xA0 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
-"""The size of a number, a word or a short text, by its first byte. It is 0 for a longer text."""
+_SIZES: Final = bytes([1] * 0x90 + [0] * 16 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
+"""The size of a number, a word or a short text, by its first byte. It is 0 for a longer text or an array."""
 
 
 def after_fields(raw: bytes, at: i64, count: i64) -> i64:
-    """Where the `count` fields end that begin at `at`. None of them may be an array."""
+    """Where the `count` fields end that begin at `at`."""
     while count > 0:
         count -= 1
         size: i64 = _SIZES[raw[at]]
         if size == 0:
-            size = 2 + raw[at + 1] if raw[at] == _TEXT_8 else 3 + (raw[at + 1] << 8 | raw[at + 2])
+            first: i64 = raw[at]
+            if first < NIL:
+                size = 1
+                count += first - SHORT_ARRAY
+            elif first == _TEXT_8:
+                size = 2 + raw[at + 1]
+            elif first == _ARRAY_16:
+                size = 3
+                count += raw[at + 1] << 8 | raw[at + 2]
+            else:
+                size = 3 + (raw[at + 1] << 8 | raw[at + 2])
         at += size
     return at
 
@@ -192,11 +202,9 @@ def field_at(raw: bytes, place: i64, array_at: i64 = 0) -> i64:
     return after_fields(raw, array_at + 1, place)
 
 
-def end_of_record(raw: bytes, at: i64) -> i64:
-    """Where the array ends that begins at `at`. None of its fields may be an array."""
-    if raw[at] == _ARRAY_16:
-        return after_fields(raw, at + 3, raw[at + 1] << 8 | raw[at + 2])
-    return after_fields(raw, at + 1, raw[at] - SHORT_ARRAY)
+def are_orders(raw: bytes, at: i64) -> bool:
+    """Whether the array that begins there has the orders of a list, and not the fields of one order."""
+    return raw[at] != _ARRAY_16
 
 
 _REFUSALS: Final = bytes([kind is Rejection for kind in EVENT_CLASSES])
@@ -245,6 +253,7 @@ _split: Final[Any] = msgspec.msgpack.Decoder(tuple[msgspec.Raw, ...]).decode
 decode_plain: Final = msgspec.msgpack.Decoder().decode
 """The fields of an event or an order as integers, texts, booleans, None and lists."""
 decode_order: Final = msgspec.msgpack.Decoder(OrderState).decode
+decode_orders: Final = msgspec.msgpack.Decoder(tuple[OrderState, ...]).decode
 decode_trade: Final = msgspec.msgpack.Decoder(Trade).decode
 
 
@@ -271,6 +280,8 @@ def _plain(event: Event) -> list[object]:
             fields[place] = without_unset(msgspec.structs.astuple(value), 0)
         elif isinstance(value, Instrument):
             fields[place] = without_unset(value, 0)
+        elif isinstance(value, NewList):
+            fields[place] = [COMMAND_CLASSES.index(NewList), *with_short_orders(value)]
         elif isinstance(value, Command):
             number = COMMAND_CLASSES.index(type(value))
             fields[place] = [number, *value[: max(field_count(value), _LEAST_FIELDS[number])]]

@@ -21,6 +21,7 @@ from raftbook.vocabulary.commands import Command, with_tail
 from raftbook.vocabulary.fields import (
     Account,
     Asset,
+    ClientListId,
     ClientOrderId,
     Count,
     Fee,
@@ -37,6 +38,7 @@ from raftbook.vocabulary.fields import (
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord
 from raftbook.vocabulary.types import (
     EventKind,
+    ListType,
     Number,
     OrderStatus,
     OrderType,
@@ -55,8 +57,10 @@ class OrderState(Struct, frozen=True, array_like=True, gc=False):
     canceled.
 
     `notional` is the sum of price times quantity of its trades. Divided by `filled_quantity`, it is the average price.
-    `price` is None for a market order and for a `stop`. `visible_quantity` is what is left without the hidden quantity
-    of an iceberg order. A `day` order has an `expire_time` (ns) too.
+    `price` is None for a market order, and for a `stop` unless it buys with money. `visible_quantity` is what is left
+    without the hidden quantity of an iceberg order. A `day` order has an `expire_time` (ns) too.
+
+    In a list, `list_id` is the order id of the first order. A trailing stop has `trailing_since` (ns) once it trails.
 
     It ends with the fields that `NewOrder` has after `spend`, such as `peg`, as they were entered.
     """
@@ -80,10 +84,18 @@ class OrderState(Struct, frozen=True, array_like=True, gc=False):
     visible_quantity: Tip = 0
     expire_time: Time | None = None
     self_trade_prevention: SelfTradePrevention = SelfTradePrevention.NONE
+    list_id: OrderId | None = None
+    client_list_id: ClientListId | None = None
+    list_type: ListType | None = None
+    trailing_since: Time | None = None
+
+
+SET_BY_ENGINE: Final = ("list_id", "client_list_id", "list_type", "trailing_since")
+"""The fields of an OrderState between those that every order has, and the tail."""
 
 
 class OrderEvent(Struct, frozen=True, array_like=True, gc=False):
-    """An order was accepted, canceled, replaced, triggered or restated. The event has its state after that.
+    """An order was accepted, canceled, replaced, activated, triggered or restated. The event has its state after that.
 
     An `order_accepted` with `duplicate` answers a repeated submission, and has the order as it is now. With the reason
     `self_trade`, `prevented_by_order_id` is the other order.
@@ -120,7 +132,8 @@ class Trade(Struct, frozen=True, array_like=True, gc=False):
     With `auction`, both were in the book, and the price is that of the auction. The maker has the lower id.
 
     Where orders are backed by money, the trade has the fees that both paid, in the quote asset. If the maker's fee is
-    negative, the maker got it. So balances follow from the events.
+    negative, the maker got it. So balances follow from the events. Where buyers pay in the asset that they receive, the
+    trade names the asset of each fee.
     """
 
     kind: EventKind
@@ -141,6 +154,8 @@ class Trade(Struct, frozen=True, array_like=True, gc=False):
     auction: bool = False
     maker_fee: Number | None = None
     taker_fee: Number | None = None
+    maker_fee_asset: Asset | None = None
+    taker_fee_asset: Asset | None = None
 
 
 class Rejection(Struct, frozen=True, array_like=True, gc=False):
@@ -363,5 +378,7 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     Rejection,  # fees_rejected
     AccountEvent,  # account_changed
     Rejection,  # account_rejected
+    OrderEvent,  # order_activated
+    Rejection,  # list_rejected
 )
 """By the number of the event's kind."""

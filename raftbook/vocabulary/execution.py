@@ -11,11 +11,13 @@ from mypy_extensions import mypyc_attr
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import (
     TRUE,
+    after_fields,
+    are_orders,
     decode_events,
     decode_order,
+    decode_orders,
     encode_event,
     encode_plain,
-    end_of_record,
     is_refusal,
 )
 
@@ -200,7 +202,7 @@ class Execution:
     """The result of a submission. `accepted` is False if the command was refused.
 
     `order` is the order that the submission places, replaces, cancels or repeats, as it was after the command. It is
-    None if there is no such order.
+    None if there is no such order. A `new_list` has `orders` instead: all that it placed or repeats.
 
     Compiled, the garbage collector does not look at executions. None is part of a cycle.
 
@@ -230,7 +232,7 @@ class Execution:
         log_index: i64,
         timestamp: i64,
         accepted: bool,
-        order: OrderState | None,
+        order: OrderState | tuple[OrderState, ...] | None,
         events: tuple[Event, ...] | None,
     ) -> None:
         self.origin = origin
@@ -257,8 +259,19 @@ class Execution:
 
     @property
     def order(self) -> OrderState | None:
+        named = self._named()
+        return None if isinstance(named, tuple) else named
+
+    @property
+    def orders(self) -> tuple[OrderState, ...] | None:
+        """Empty if the list was refused, and None for every other command."""
+        named = self._named()
+        return named if isinstance(named, tuple) else None
+
+    def _named(self) -> OrderState | tuple[OrderState, ...] | None:
         if self._order is None and self.order_at != NONE:
-            self._order = decode_order(self.order_bytes())
+            raw = self.order_bytes()
+            self._order = decode_orders(raw) if are_orders(raw, 0) else decode_order(raw)
         return self._order
 
     def event_bytes(self) -> bytes:
@@ -267,17 +280,17 @@ class Execution:
         return self.result.events[self.first : self.end]
 
     def order_bytes(self) -> bytes:
-        """The same for the order. Empty without one."""
+        """The same for the order, or for the array of a list's orders. Empty without one."""
         assert self.result is not None
         raw, at = self.result.events, self.order_at
         if at <= APART:
             raw, at = self.result.orders, APART - at
-        return b"" if at == NONE else raw[at : end_of_record(raw, at)]
+        return b"" if at == NONE else raw[at : after_fields(raw, at, 1)]
 
     @property
     def is_duplicate_order(self) -> bool:
-        """Of an accepted new order: whether it is a copy of an earlier one. O(1)."""
-        if self.result is None:
+        """Of an accepted new order or list: whether it is a copy of an earlier one. O(1) for an order."""
+        if self.result is None or (self.order_at <= APART and are_orders(self.result.orders, APART - self.order_at)):
             return bool(getattr(self.events[0], "duplicate", False))
         return self.event_count == 1 and self.result.events[self.end - _DUPLICATE_BEFORE_END] == TRUE
 
@@ -285,7 +298,7 @@ class Execution:
         """The same execution with its events as bytes. O(events) if they are objects."""
         if self.result is not None:
             return self
-        order = b"" if self.order is None else encode_plain(self.order)
+        order = b"" if self._order is None else encode_plain(self._order)
         events = b"".join([encode_event(event) for event in self.events])
         return execution_of_bytes(
             self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, order, events, self.event_count
@@ -310,7 +323,7 @@ class Execution:
         return Execution, self._values()
 
     def _values(self) -> tuple[object, ...]:
-        return self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, self.order, self.events
+        return self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, self._named(), self.events
 
 
 def execution_of_bytes(

@@ -29,6 +29,7 @@ from msgspec import Meta
 from raftbook.vocabulary.types import (
     ADDRESS_PATTERN,
     ALL_ACCOUNTS,
+    CLIENT_LIST_ID_PATTERN,
     CLIENT_ORDER_ID_PATTERN,
     IDENTIFIER_PATTERN,
     INVITATION_PATTERN,
@@ -38,6 +39,7 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
     MOST_CANCEL_AFTER_S,
+    MOST_LIST_ORDERS,
     NODE_ID_PATTERN,
     PUBLIC_KEY_PATTERN,
     REACHABLE_ADDRESS_PATTERN,
@@ -107,11 +109,15 @@ class Accounts(NamedTuple):
     """The accounts that an API key may use: in rising order, or ALL_ACCOUNTS alone."""
 
 
-Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts
+class Orders(NamedTuple):
+    """The new orders of a list. Each has the symbol and the account of the list, and no `not_after`."""
+
+
+Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders
 
 
 class Added(NamedTuple):
-    """Follows the kind of a field in the tail of orders. `level` is the first feature level that has the field."""
+    """Follows the kind of a field that came later. `level` is the first feature level that has the field."""
 
     level: int
     description: str = ""
@@ -119,7 +125,7 @@ class Added(NamedTuple):
 
 
 def schema(kind: Kind) -> Meta:
-    """The JSON Schema of every kind but Amount and Flag, for msgspec. msgspec does not check values against it."""
+    """The JSON Schema of every kind but Amount, Flag and Orders. msgspec does not check values against it."""
     if isinstance(kind, Text):
         pattern = kind.in_json or kind.pattern
         return Meta(extra_json_schema={"pattern": pattern_of(pattern.pattern), "examples": [kind.example]})
@@ -149,6 +155,10 @@ _CLIENT_ORDER_ID: Final = Text(
     "identifier",
     at_level_1=_ACCOUNT,
 )
+_CLIENT_LIST_ID: Final = Text(
+    CLIENT_LIST_ID_PATTERN, "1 to 62 printable ASCII characters without spaces", "b1", "identifier"
+)
+LABEL: Final = Text(CLIENT_ORDER_ID_PATTERN, "1 to 64 printable ASCII characters without spaces", "grid", "label")
 _KEY_ID: Final = Text(KEY_ID_PATTERN, "8 to 32 of a-z 0-9", "k3m9x2p7")
 _KEY_NAME: Final = Text(KEY_NAME_PATTERN, "1 to 64 of A-Z a-z 0-9 . _ : @ -", "alice@desk-1")
 _PUBLIC_KEY: Final = Text(
@@ -179,6 +189,7 @@ _TIMEOUT: Final = Whole(0, MOST_CANCEL_AFTER_S, unit="seconds")
 Symbol = Annotated[str, _SYMBOL, schema(_SYMBOL)]
 Account = Annotated[str, _ACCOUNT, schema(_ACCOUNT)]
 ClientOrderId = Annotated[str, _CLIENT_ORDER_ID, schema(_CLIENT_ORDER_ID)]
+ClientListId = Annotated[str, _CLIENT_LIST_ID, schema(_CLIENT_LIST_ID)]
 KeyId = Annotated[str, _KEY_ID, schema(_KEY_ID)]
 KeyName = Annotated[str, _KEY_NAME, schema(_KEY_NAME)]
 PublicKey = Annotated[str, _PUBLIC_KEY, schema(_PUBLIC_KEY)]
@@ -258,6 +269,8 @@ def expected(kind: Kind) -> str:
         return alternatives(kind.labels)
     if isinstance(kind, Flag):
         return "true or false"
+    if isinstance(kind, Orders):
+        return f"an array of 2 or {MOST_LIST_ORDERS} orders"
     return f'an array of at most {MOST_ACCOUNTS_OF_KEY} accounts, or ["{ALL_ACCOUNTS}"] for all'
 
 

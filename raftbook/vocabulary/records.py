@@ -25,7 +25,7 @@ from raftbook.vocabulary.fields import (
     Symbol,
     Time,
 )
-from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, Number, Role, SelfTradePrevention
+from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, FeeAsset, Number, Role, SelfTradePrevention
 
 
 class Instrument(NamedTuple):
@@ -36,6 +36,7 @@ class Instrument(NamedTuple):
     `max_open_orders` is for each account. `self_trade_prevention` is the mode of orders that name none.
 
     If its orders are backed by money, an instrument has both assets, both fees and the account that gets them.
+    It has a `fee_asset` only if that is `received`.
     """
 
     symbol: Symbol
@@ -56,6 +57,7 @@ class Instrument(NamedTuple):
     taker_fee: Fee | None = None
     fee_account: Account | None = None
     max_notional: Notional | None = None
+    fee_asset: FeeAsset | None = None
 
     @property
     def limits(self) -> tuple[int | None, ...]:

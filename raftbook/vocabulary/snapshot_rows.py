@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeAlias, 
 from msgspec import UNSET, Meta, Struct, UnsetType, ValidationError, convert, defstruct
 
 from raftbook.vocabulary import fields
-from raftbook.vocabulary.commands import TAIL, NewOrder
+from raftbook.vocabulary.commands import TAIL, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
-from raftbook.vocabulary.events import Indication, OrderState, Trade
+from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
 from raftbook.vocabulary.fields import Accounts, Amount, Text, Unit, Whole, without_none
 from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord
 from raftbook.vocabulary.types import (
@@ -26,12 +26,17 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
     MOST_FEE,
+    MOST_LIST_ORDERS,
     MOST_PERCENT,
+    ListType,
     Number,
     Reason,
     TradingStatus,
     TransferType,
 )
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 PlainValue = int | str | bool | None | list["PlainValue"]
 
@@ -90,6 +95,8 @@ if TYPE_CHECKING:
     _Symbol: TypeAlias = str
     _Reference: TypeAlias = str
     _Invitation: TypeAlias = str
+    _ClientListId: TypeAlias = str
+    _ListedRow: TypeAlias = NewOrder
     InstrumentRow: TypeAlias = Instrument
     IndicationRow: TypeAlias = Indication
     KeyRow: TypeAlias = KeyRecord
@@ -98,6 +105,8 @@ if TYPE_CHECKING:
 else:
     _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
     _Reference, _Invitation = map(_checked, (fields.Reference, fields.Invitation))
+    _ClientListId = _checked(fields.ClientListId)
+    _ListedRow = _tuple_row(NewOrder)
     _SINCE_MONEY = len(Instrument._fields) - Instrument._fields.index("base_asset")
     InstrumentRow = _tuple_row(Instrument, _SINCE_MONEY, taker_fee=_TakerFee | None)
     IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
@@ -109,10 +118,13 @@ class _Row(Struct, array_like=True, forbid_unknown_fields=True, gc=False):
 
 
 class TermsRow(_Row):
-    """The terms of an order, as its owner entered them. `spend` is in units of the quote asset."""
+    """The terms of an order, as its owner entered them. `spend` is in units of the quote asset.
+
+    An order with `proceeds` has no quantity, and an exit may have none.
+    """
 
     price: Positive | None
-    quantity: Positive
+    quantity: Positive | None
     stop_price: Positive | None
     display_quantity: Positive | None
     expire_time: Natural | None
@@ -139,11 +151,12 @@ _OrderFields: Any = _order_fields(
     {"hidden_quantity" if name == "visible_quantity" else name: hint for name, hint in _OF_ORDER.items()},
     "maker_fee",
     "taker_fee",
+    *SET_BY_ENGINE,
 )
 
 
 class OrderRow(_OrderFields):  # type: ignore[misc]
-    """An order: an OrderState with `hidden_quantity` in place of `visible_quantity`, and three fields before its tail.
+    """An order: an OrderState with `hidden_quantity` in place of `visible_quantity`, and three more fields.
 
     `entered` are its first terms, if they differ. While it is live, an order that is backed by money has its fees.
     """
@@ -162,13 +175,35 @@ class RefusedOrderRow(_RefusedFields):  # type: ignore[misc]
 
     def content(self) -> NewOrder:
         """The fields of the order, without `not_after`."""
-        values: list[Any] = [getattr(self, name) for name in NewOrder._fields]
-        return NewOrder._make([Number(*v) if isinstance(v, tuple) else v for v in values])._replace(not_after=None)
+        return _new_order([getattr(self, name) for name in NewOrder._fields])
+
+
+def _new_order(values: Iterable[Any]) -> NewOrder:
+    return NewOrder._make([Number(*v) if isinstance(v, tuple) else v for v in values])._replace(not_after=None)
+
+
+class RefusedListRow(_Row):
+    """A refused list, and the answer. It begins with an array, where a refused order has a text."""
+
+    orders: Annotated[list[_ListedRow], Meta(min_length=1, max_length=MOST_LIST_ORDERS)]
+    client_list_id: _ClientListId
+    list_type: ListType
+    detail: str | None
+    reason: Reason
+    not_after: Natural
+
+    def content(self) -> NewList:
+        orders = tuple(map(_new_order, self.orders))
+        return NewList(orders[0].symbol, orders[0].account, self.client_list_id, self.list_type, orders)
 
 
 class BookRow(_Row):
     """A book. `bids` and `asks` list the orders by priority, those without a price first. `stops` lists the stops that
     were not triggered, in the order in which they arrived.
+
+    The last three fields are left out if all are empty. `inactive` has the exits that have not started, by order id.
+    `due_lists` has the ids of the lists whose entries are filled, in that sequence. `best_prices` has the order id and
+    the best last trade of each stop that trails, in the order of `stops`.
     """
 
     instrument: InstrumentRow
@@ -180,6 +215,9 @@ class BookRow(_Row):
     bids: Any
     asks: Any
     stops: Any
+    inactive: Any = ()
+    due_lists: tuple[Positive, ...] = ()
+    best_prices: tuple[tuple[Positive, Positive], ...] = ()
 
 
 class AssetRow(NamedTuple):

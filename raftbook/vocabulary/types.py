@@ -31,6 +31,9 @@ IDENTIFIER_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,36}", re.ASCII)
 CLIENT_ORDER_ID_PATTERN: Final = re.compile(r"[!-~]{1,64}", re.ASCII)
 """Shape of a client order id from feature level 2 on: printable ASCII without spaces; match it with `fullmatch`."""
 
+CLIENT_LIST_ID_PATTERN: Final = re.compile(r"[!-~]{1,62}", re.ASCII)
+"""Shape of the name of a list. With `-1` at its end, it is a client order id."""
+
 SYMBOL_PATTERN: Final = re.compile(r"[A-Za-z0-9._\-]{1,24}", re.ASCII)
 """Shape of an instrument's symbol; match it with `fullmatch`."""
 
@@ -85,8 +88,22 @@ SPENT_INVITATIONS_LEVEL: Final = 4
 ASSET_CORRECTION_LEVEL: Final = 4
 """From this feature level on, an asset that is not in use can get other decimals."""
 
+BUYING_STOPS_LEVEL: Final = 4
+"""From this feature level on, a `stop` that buys gets a price in an instrument with assets, and is not refused."""
+
+UNSPENT_AMOUNT_LEVEL: Final = 4
+"""From this feature level on, an order for an amount that runs out of book ends as canceled, not as filled."""
+
+LONG_COMMANDS_LEVEL: Final = 4
+"""From this feature level on, a command may be as long as a list needs."""
+
+MOST_LIST_ORDERS: Final = 3
+
 PERCENT_DECIMALS: Final = 2
 """Decimals of a percentage: `price_band` and `market_protection` are integers in hundredths of a percent."""
+
+HUNDRED_PERCENT: Final = 10_000
+"""In hundredths of a percent."""
 
 MOST_PERCENT: Final = 1_000_000
 """The largest percentage, in hundredths of a percent."""
@@ -181,11 +198,11 @@ class OrderTypeRow:
     """What an order of one type must have, and what it may have besides. Every order has a quantity.
 
     `time_in_force` is its default in JSON. `trigger` says where the last trade must be, seen from the stop price, to
-    trigger a buy. A sell looks the other way. It is NONE for an order that arrives at once.
+    trigger a buy that names no direction. A sell looks the other way. It is NONE for an order that arrives at once.
     """
 
     def __init__(self, required: str, allowed: str, time_in_force: TimeInForce, trigger: i64) -> None:
-        self.fields = frozenset(f"{required} {allowed} expire_time self_trade_prevention".split())
+        self.fields = frozenset(f"{required} {allowed} expire_time self_trade_prevention generation label".split())
         """Both the required and the allowed ones."""
         self.time_in_force = time_in_force
         self.trigger = trigger
@@ -194,11 +211,14 @@ class OrderTypeRow:
         assert self.is_stop == ("stop_price" in required.split()), "a stop price needs a direction"
 
 
+_OF_STOPS: Final = "trigger trailing_percent if_reached"
 ORDER_TYPES: Final = {
     OrderType.LIMIT: OrderTypeRow("price", "post_only display_quantity peg peg_offset", TimeInForce.GTC, codes.NONE),
-    OrderType.MARKET: OrderTypeRow("", "spend", TimeInForce.IOC, codes.NONE),
-    OrderType.STOP: OrderTypeRow("stop_price", "", TimeInForce.GTC, codes.ABOVE),
-    OrderType.STOP_LIMIT: OrderTypeRow("price stop_price", "display_quantity", TimeInForce.GTC, codes.ABOVE),
+    OrderType.MARKET: OrderTypeRow("", "spend proceeds", TimeInForce.IOC, codes.NONE),
+    OrderType.STOP: OrderTypeRow("stop_price", _OF_STOPS, TimeInForce.GTC, codes.ABOVE),
+    OrderType.STOP_LIMIT: OrderTypeRow(
+        "price stop_price", f"display_quantity {_OF_STOPS}", TimeInForce.GTC, codes.ABOVE
+    ),
 }
 _ROWS: Final = [ORDER_TYPES[order_type] for order_type in OrderType]
 LAST_ORDER_TYPE: Final[i64] = len(_ROWS)
@@ -213,6 +233,36 @@ class Peg(_LabelledEnum):
 
     SAME_SIDE = codes.SAME_SIDE
     OTHER_SIDE = codes.OTHER_SIDE
+
+
+class Trigger(_LabelledEnum):
+    """Where the last trade must be, seen from the stop price, to trigger a stop. The stop price itself counts too."""
+
+    ABOVE = codes.ABOVE
+    BELOW = codes.BELOW
+
+
+class IfReached(_LabelledEnum):
+    """What becomes of a new stop whose condition holds already."""
+
+    TRIGGER = codes.TRIGGER
+    REFUSE = codes.REFUSE
+
+
+class ListType(_LabelledEnum):
+    OCO = codes.OCO
+    """A pair: one cancels the other."""
+    OTO = codes.OTO
+    """An entry, and an exit that starts when the entry is filled."""
+    OTOCO = codes.OTOCO
+    """An entry, and a pair of exits."""
+
+
+class FeeAsset(_LabelledEnum):
+    """The asset in which a buyer pays its fee. A seller always pays in the quote asset."""
+
+    QUOTE = codes.QUOTE
+    RECEIVED = codes.RECEIVED
 
 
 class SelfTradePrevention(_LabelledEnum):
@@ -232,6 +282,12 @@ class OrderStatus(_LabelledEnum):
     REJECTED = codes.REJECTED
     EXPIRED = codes.EXPIRED
     UNTRIGGERED = codes.UNTRIGGERED
+    INACTIVE = codes.INACTIVE
+    """An exit of a list that has not started."""
+
+
+LIVE_STATUSES: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED, OrderStatus.INACTIVE)
+"""Those of an order that has not ended."""
 
 
 class TradingStatus(_LabelledEnum):
@@ -289,7 +345,7 @@ class EventKind(_LabelledEnum):
     """A `tick` that came too late, or bytes in the log that are not a command."""
     ORDER_TRIGGERED = codes.ORDER_TRIGGERED
     ORDER_RESTATED = codes.ORDER_RESTATED
-    """An order changed without a request of its owner: the next tip of an iceberg, or a decrement."""
+    """An order changed without a request of its owner: the next tip of an iceberg, a decrement, or a stop trails."""
     INDICATIVE_CHANGED = codes.INDICATIVE_CHANGED
     AUCTION_UNCROSSED = codes.AUCTION_UNCROSSED
     KEY_CREATED = codes.KEY_CREATED
@@ -308,6 +364,9 @@ class EventKind(_LabelledEnum):
     FEES_REJECTED = codes.FEES_REJECTED
     ACCOUNT_CHANGED = codes.ACCOUNT_CHANGED
     ACCOUNT_REJECTED = codes.ACCOUNT_REJECTED
+    ORDER_ACTIVATED = codes.ORDER_ACTIVATED
+    """An exit of a list starts."""
+    LIST_REJECTED = codes.LIST_REJECTED
 
 
 class Reason(StrEnum):
@@ -355,6 +414,7 @@ class Reason(StrEnum):
     DUPLICATE_REFERENCE = "duplicate_reference"
     TOO_MANY_TRANSFERS = "too_many_transfers"
     CREDIT_IN_USE = "credit_in_use"
+    WOULD_TRIGGER = "would_trigger"
     ACCOUNT_BLOCKED = "account_blocked"
     """Also cancels the orders of an account that is blocked."""
     # Ends of orders.
@@ -370,9 +430,12 @@ class Reason(StrEnum):
     MARKET_PROTECTION = "market_protection"
     CANCEL_AFTER = "cancel_after"
     """Their account did not repeat its `cancel_after` in time."""
+    OCO = "oco"
+    """The other order of their pair has traded, or was triggered."""
     # Changes that nobody asked for.
     ICEBERG_REFRESH = "iceberg_refresh"
     VOLATILITY = "volatility"
+    TRAILING = "trailing"
 
 
 class Number(NamedTuple):

@@ -39,9 +39,9 @@ def render_execution(exchange: Exchange, execution: Execution) -> list[str]:
     """Its events; where something traded, also the order that it names and those that were elected, as they ended."""
     lines = [render_event(exchange, event) for event in execution.events]
     if any(isinstance(event, Trade) for event in execution.events):
-        ended = [] if execution.order is None else [execution.order]
+        ended = [*(execution.orders or ())] if execution.order is None else [execution.order]
         for event in execution.events:
-            if event.kind is EventKind.ORDER_TRIGGERED:
+            if event.kind in (EventKind.ORDER_TRIGGERED, EventKind.ORDER_ACTIVATED):
                 ended += [exchange.order(event.order.order_id)]
         latest = {order.order_id: order for order in ended}
         lines += [f"  {render_order(exchange, order)}" for order in latest.values()]
@@ -65,7 +65,10 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words.append(f"{event.trade_id}: {quantity} @ {price}{where}, maker {maker}, taker {taker}")
             words.append("buys" if event.taker_side is Side.BUY else "sells")
             if event.taker_fee is not None:
-                words.append(f"with fees {_amount(event.maker_fee)} and {_amount(event.taker_fee)}")
+                fees = [(event.maker_fee, event.maker_fee_asset), (event.taker_fee, event.taker_fee_asset)]
+                words.append(
+                    "with fees " + " and ".join(f"{_amount(fee)} {asset or ''}".strip() for fee, asset in fees)
+                )
         case Rejection():
             words += ["duplicate"] if event.duplicate else []
             words.append(event.reason.value + (f": {event.detail}" if event.detail else ""))
@@ -151,12 +154,18 @@ def render_order(exchange: Exchange, order: OrderState) -> str:
     if order.self_trade_prevention is not SelfTradePrevention.NONE:
         terms.append(order.self_trade_prevention.label)
     tail = {field.name: getattr(order, field.name) for field in TAIL}
-    terms += [f"{name}={getattr(value, 'label', value)}" for name, value in tail.items() if value is not None]
+    terms += [f"{name}={_of_tail(value)}" for name, value in tail.items() if value is not None]
+    terms += [f"trailing since {render_time(order.trailing_since)}"] if order.trailing_since is not None else []
+    terms += [f"in {order.list_type.label} #{order.list_id}"] if order.list_id is not None else []
     return (
         f"{order.account} {order.client_order_id} (#{order.order_id}) {' '.join(terms)}"
         f", filled {_quantity(exchange, symbol, order.filled_quantity)} for {order.notional}"
         f", leaves {leaves}, {order.status.label}"
     )
+
+
+def _of_tail(value) -> str:
+    return _amount(value) if isinstance(value, Number) else getattr(value, "label", value)
 
 
 def render_book(exchange: Exchange, symbol: str) -> list[str]:
@@ -180,19 +189,24 @@ def render_book(exchange: Exchange, symbol: str) -> list[str]:
     lines = [f"| {bid:>{widths[0]}} | {price:^{widths[1]}} | {ask:<{widths[2]}} |" for bid, price, ask in table]
     book = exchange.books[symbol]
     unpriced = [order.state() for side in (book.bids, book.asks) for order in side.unpriced]
-    stops = [order.state() for ladder in (book.buy_stops, book.sell_stops) for order in ladder.orders()]
-    shown = {order.order_id for order in [*bids, *asks, *unpriced, *stops]}
+    stops = [order.state() for ladder in (book.stops_above, book.stops_below) for order in ladder.orders()]
+    stops += [order.state() for order in book.stops() if order.is_trailing]
+    inactive = [order.state() for order in book.inactive.values()]
+    shown = {order.order_id for order in [*bids, *asks, *unpriced, *stops, *inactive]}
     assert shown == {order.order_id for order in exchange.orders(symbol=symbol)}, "the reader sees every live order"
     lines += [f"  at any price: {_waiting(exchange, order)}" for order in unpriced]
     lines += [f"  untriggered: {_waiting(exchange, order)}" for order in stops]
+    lines += [f"  inactive: {_waiting(exchange, order)}" for order in inactive]
     return lines
 
 
 def _waiting(exchange: Exchange, order: OrderState) -> str:
     words = [order.side.label, _quantity(exchange, order.symbol, order.leaves_quantity)]
-    if order.status is OrderStatus.UNTRIGGERED:
+    if order.status is not OrderStatus.OPEN:
         words += [f"@ {_price(exchange, order.symbol, order.price)}"] if order.price is not None else []
-        words.append(f"stop {_price(exchange, order.symbol, order.stop_price)}")
+        words += [f"stop {_price(exchange, order.symbol, order.stop_price)}"] if order.stop_price is not None else []
+        trigger_price = exchange.trigger_price(order.order_id)
+        words += [f"trails at {_price(exchange, order.symbol, trigger_price)}"] if trigger_price is not None else []
     return f"{' '.join(words)} ({order.client_order_id})"
 
 
@@ -261,6 +275,7 @@ def _limits(instrument: Instrument) -> list[str]:
         limits += [f"maker={_decimal_text(instrument.maker_fee, FEE_DECIMALS)}"]
         limits += [f"taker={_decimal_text(instrument.taker_fee, FEE_DECIMALS)}"]
         limits += [f"fee_account={instrument.fee_account}"]
+        limits += [f"fee_asset={instrument.fee_asset.label}"] if instrument.fee_asset else []
     return limits
 
 

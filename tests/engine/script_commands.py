@@ -18,7 +18,10 @@ from raftbook.engine import (
     Command,
     CreateKey,
     Deposit,
+    FeeAsset,
+    ListType,
     Malformed,
+    NewList,
     NewOrder,
     Number,
     OrderType,
@@ -61,11 +64,28 @@ def parse_command(line: str) -> Command:
     words = line.split()
     if words[0] == "malformed":
         return Malformed(" ".join(words[1:]))
+    if "[" in line:
+        return _new_list(*line.removesuffix("]").split("["))
     named = dict(word.split("=", 1) for word in words if "=" in word)
     command = _command([word for word in words if "=" not in word], named)
     if named:
         raise ValueError(f"no such terms here: {', '.join(named)}, in: {line}")
     return command
+
+
+def _new_list(head: str, orders: str) -> NewList:
+    account, list_type, symbol, *terms = head.split()
+    named = dict(term.split("=") for term in terms)
+    name, not_after = named.pop("id", "list"), _optional(named, "not_after", parse_time)
+    if named:
+        raise ValueError(f"no such terms here: {', '.join(named)}, in: {head}")
+    parsed = []
+    for number, order in enumerate(orders.split(","), 1):
+        side, *words = order.split()
+        quantity = [words.pop(0)] if words and words[0][0].isdigit() else []
+        words += [] if " id=" in order else [f"id={name}-{number}"]
+        parsed.append(parse_command(" ".join([account, side, *quantity, symbol, *words])))
+    return NewList(symbol, account, name, ListType[list_type.upper()], tuple(parsed), not_after)
 
 
 def parse_time(text: str) -> int:
@@ -141,9 +161,10 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
                 _optional(named, "display", _number),
                 _optional(named, "expire", parse_time),
             )
-        case [account, ("buy" | "sell") as side, symbol, *terms] if "spend" in named:
-            spend = _number(named.pop("spend"))
-            order = _new_order(account, SIDES[side], "0", symbol, ["market", *terms], named, not_after)
+        case [account, ("buy" | "sell") as side, symbol, *terms] if symbol[0].isalpha():
+            terms = ["market", *terms] if "spend" in named or "proceeds" in named else terms
+            spend = _optional(named, "spend", _number)
+            order = _new_order(account, SIDES[side], "0", symbol, terms, named, not_after)
             return order._replace(spend=spend)
         case [account, ("buy" | "sell") as side, quantity, symbol, *terms]:
             return _new_order(account, SIDES[side], quantity, symbol, terms, named, not_after)
@@ -171,6 +192,7 @@ def _add_instrument(symbol: str, named: dict[str, str], not_after: int | None) -
         _optional(named, "taker", _number),
         named.pop("fee_account", None),
         _optional(named, "max_notional", _number),
+        _optional(named, "fee_asset", lambda word: FeeAsset[word.upper()]),
     )
 
 
@@ -190,7 +212,7 @@ def _new_order(
         del terms[position : position + 2]
     stop_price = _optional(named, "stop", _number)
     order_type, time_in_force, post_only = OrderType.LIMIT, TimeInForce.GTC, False
-    if stop_price is not None:
+    if stop_price is not None or "trailing_percent" in named:
         order_type = OrderType.STOP if price is None else OrderType.STOP_LIMIT
     for word in terms:
         if word == "post_only":

@@ -19,7 +19,9 @@
     asset USD decimals=2                                an instrument may have base=ACME quote=USD [maker=…] [taker=…]
     alice deposits 100 USD ref=w1                       [fee_account=…]; also `withdraws`
     alice transfers 5 USD to bob ref=t1
-    alice buy ACME spend=350 id=a5                      a market order for an amount
+    alice buy ACME spend=350 id=a5                      a market order for an amount; a sell has proceeds=350
+    alice sell 5 ACME trailing_percent=5 id=a6          a field of the tail has its own name
+    alice oto ACME id=b1 [buy 5 @ 100, sell @ 110]      a list; orders without an id are b1-1 and b1-2
     fees ACME [alice] [maker=-0.05] [taker=0.20]
     credit alice 500 USD
     block alice                                         or `unblock`
@@ -41,13 +43,13 @@
 Each command is an entry of its own; an indented one belongs to the entry of the line above.
 
 A line of the answer opens with the event's symbol and sequence, `-` where it has none. Behind the events of a
-command that traded stands the order as it ended, and with it every stop that was elected on the way.
+command that traded stands the order as it ended, and with it every stop and exit that started on the way.
 """
 
 from __future__ import annotations
 
-from raftbook.engine import Entry, Exchange, Execution, OrderStatus, Rejection, Run
-from raftbook.vocabulary.types import MOST_NODES, NO_ORIGIN
+from raftbook.engine import Entry, Exchange, Execution, Rejection, Run
+from raftbook.vocabulary.types import LIVE_STATUSES, MOST_NODES, NO_ORIGIN
 from tests.engine.script_answers import render_balances, render_book, render_execution, render_order, render_time
 from tests.engine.script_commands import parse_command, parse_time
 
@@ -147,8 +149,9 @@ class Session:
         return self.exchange.apply(log_index, entry)
 
     def check_next_expiry(self):
-        live = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
         orders = self.exchange.orders(open_only=False)
-        expiries = [order.expire_time for order in orders if order.status in live and order.expire_time is not None]
+        expiries = [
+            order.expire_time for order in orders if order.status in LIVE_STATUSES and order.expire_time is not None
+        ]
         expiries += [account.cancel_at for account in self.exchange.accounts.values() if account.cancel_at is not None]
         assert self.exchange.next_expiry == min(expiries, default=None)

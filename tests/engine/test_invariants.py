@@ -135,7 +135,7 @@ class TestCheck:
             ("acme.bids.best.hidden_quantity += 1", "the sums are those over its orders"),
             ("acme.bids.best.quantity = 2**63", "what rests at one price fits 64 bits"),
             # Stops.
-            ("acme.buy_stops.best.head.status = OrderStatus.OPEN", "an untriggered stop waits at its stop price"),
+            ("acme.stops_above.best.head.status = OrderStatus.OPEN", "an untriggered stop waits at its stop price"),
             (
                 "order('alice', 'plain').status = OrderStatus.UNTRIGGERED",
                 "only a stop that has not traded is untriggered",
@@ -146,9 +146,9 @@ class TestCheck:
             ("acme.last_arrival = 0", "stops are counted as they arrive"),
             ("acme.last_trade = 115", "no stop waits whose condition holds"),
             ("call.last_trade = 111", "no stop waits whose condition holds"),
-            ("acme.sell_stops.best = None", "the best level is the first"),
-            ("acme.sell_stops.best.order_count += 1", "the sums are those over its orders"),
-            ("acme.buy_stops.remove(acme.buy_stops.best.head)", "a live order waits somewhere"),
+            ("acme.stops_below.best = None", "the best level is the first"),
+            ("acme.stops_below.best.order_count += 1", "the sums are those over its orders"),
+            ("acme.stops_above.remove(acme.stops_above.best.head)", "a live order waits somewhere"),
             ("acme.last_trade = 0", "the last price is positive"),
             # Expiries.
             (

@@ -37,12 +37,24 @@ _ENTERED: Final = OrderRow.__struct_fields__.index("entered")
 _AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 
 
+def former_name(client_order_id: bytes, order_id: int) -> bytes:
+    """No valid client order id has a space."""
+    return b"%b %d" % (client_order_id, order_id)
+
+
+def _make_room(of_account: dict[bytes, bytes], client_order_id: bytes) -> None:
+    earlier = of_account.get(client_order_id)
+    if earlier is not None:
+        of_account[former_name(client_order_id, order_names(earlier)[0])] = earlier
+
+
 @final
 class ClosedOrders:
     """Closed orders by account and client order id. They are in the registry's `orders`, too.
 
     An Account has its dictionary of `by_account` as `closed_orders`. `entered_terms` are the first terms of those that
-    a replace has changed, by order id.
+    a replace has changed, by order id. If a later generation of an order has closed too, the earlier one stays under
+    `former_name`.
     """
 
     __slots__ = (
@@ -103,6 +115,8 @@ class ClosedOrders:
         else:
             order.listing.closed_net_quantity -= order.filled_quantity
         account = order.account
+        if order.tail is not None:
+            _make_room(account.closed_orders, order.client_order_id)
         queue = self._put(order.order_id, account.name, account.closed_orders, order.client_order_id, closed)
         if len(queue) > self.most:
             self._forget(queue.popleft())
@@ -115,6 +129,7 @@ class ClosedOrders:
             self.entered_terms[row.order_id] = terms_of(row.entered)
         closed = encode_plain([*fields[:_ENTERED], *fields[_AFTER_FEES:]])
         of_account = self.by_account.get(row.account, {}) if account is None else account.closed_orders
+        _make_room(of_account, row.client_order_id.encode())
         self._put(row.order_id, row.account, of_account, row.client_order_id.encode(), closed)
 
     def row(self, closed: bytes) -> list[PlainValue]:
@@ -144,6 +159,8 @@ class ClosedOrders:
         order_id, client_order_id, account = order_names(closed)
         del self._orders[order_id]
         of_account = self.by_account[account]
+        if of_account[client_order_id] is not closed:
+            client_order_id = former_name(client_order_id, order_id)
         del of_account[client_order_id]
         if not of_account:
             del self.by_account[account]

@@ -47,7 +47,7 @@ from raftbook.vocabulary.types import EventKind, Number, Reason, Side
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.listing import Fees
+    from raftbook.engine.state.listing import Fees, Settlement
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
     from raftbook.vocabulary.commands import CancelAll
@@ -57,11 +57,25 @@ TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
 _TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
 _HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
+_HEAD_WITH_FEE_ASSETS: Final = array_head(20) + bytes((TRADE,))
 _TRADE: Final = EventKind.TRADE
 _SIDES: Final = {side.value: side for side in Side}
 _REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
 _NO_REASON: Final = bytes((NIL, FALSE, NIL))
 """The end of most events about an order."""
+
+
+def _fee_decimals(settlement: Settlement, order: Order) -> i64:
+    if settlement.pays_in_base(order.side):
+        return settlement.base_decimals
+    return settlement.quote_decimals
+
+
+def _fee_asset(settlement: Settlement | None, order: Order) -> str | None:
+    """None where all fees are in the quote asset."""
+    if settlement is None or settlement.base_fee_balance is None:
+        return None
+    return settlement.base_asset if settlement.pays_in_base(order.side) else settlement.quote_asset
 
 
 def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
@@ -177,7 +191,7 @@ class Journal:
     def end_command(self, order: Order | bytes | None) -> None:
         """All events since the last call are one execution. `order` is the order that its command names.
 
-        Here and below, a closed order is given by its bytes.
+        Here and below, a closed order is given by its bytes. So is the array of the orders of a list.
         """
         marks = self._marks
         write_i64_le(marks, len(self._out))
@@ -291,7 +305,10 @@ class Journal:
         self._order_told = None
         settlement = book.listing.settlement
         side: int = taker.side
-        out.write(_TRADE_HEAD if settlement is None else _HEAD_WITH_FEES)
+        if settlement is None:
+            out.write(_TRADE_HEAD)
+        else:
+            out.write(_HEAD_WITH_FEES if settlement.base_fee_balance is None else _HEAD_WITH_FEE_ASSETS)
         out.write(book.listing.text)
         write_integer(out, self._number(book))
         out.write(self._place)
@@ -303,8 +320,11 @@ class Journal:
         out.append(side)
         out.append(TRUE if in_auction else FALSE)
         if settlement is not None:
-            _write_fee(out, settlement.maker_fee, settlement.quote_decimals)
-            _write_fee(out, settlement.taker_fee, settlement.quote_decimals)
+            _write_fee(out, settlement.maker_fee, _fee_decimals(settlement, maker))
+            _write_fee(out, settlement.taker_fee, _fee_decimals(settlement, taker))
+            if settlement.base_fee_balance is not None:
+                out.write(encode_plain(_fee_asset(settlement, maker)))
+                out.write(encode_plain(_fee_asset(settlement, taker)))
         if self._is_call:
             self._call_trades.append(self._last_trade(book, maker, taker, price, quantity, in_auction))
         else:
@@ -332,8 +352,10 @@ class Journal:
             taker.account.name,
             _SIDES[taker.side],
             in_auction,
-            None if settlement is None else Number(settlement.maker_fee, settlement.quote_decimals),
-            None if settlement is None else Number(settlement.taker_fee, settlement.quote_decimals),
+            None if settlement is None else Number(settlement.maker_fee, _fee_decimals(settlement, maker)),
+            None if settlement is None else Number(settlement.taker_fee, _fee_decimals(settlement, taker)),
+            _fee_asset(settlement, maker),
+            _fee_asset(settlement, taker),
         )
 
     def filled(self, order: Order) -> None:

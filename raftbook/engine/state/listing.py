@@ -7,16 +7,19 @@ from typing import TYPE_CHECKING, Final, final
 from librt.strings import BytesWriter
 
 from raftbook.engine.state.amounts import product_fits
-from raftbook.vocabulary.codes import NONE, SELL
+from raftbook.vocabulary.codes import BUY, NONE, RECEIVED, SELL
 from raftbook.vocabulary.event_bytes import SHORT_ARRAY, write_text
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, POWERS_OF_TEN
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from mypy_extensions import i64
 
     from raftbook.vocabulary.records import AssetRecord, Instrument
 
+_TOO_MUCH: Final = 2**64
 _ORDER_KINDS: Final = [kind for kind, event in enumerate(EVENT_CLASSES) if event is OrderEvent]
 
 
@@ -49,11 +52,25 @@ class Fees:
 
 
 @final
+class Leg:
+    """What the money of an order in a list depends on. `price` is NONE if it has none."""
+
+    __slots__ = ("fees", "leaves", "price", "side")
+
+    def __init__(self, side: i64, price: i64, leaves: i64, fees: Fees) -> None:
+        self.side = side
+        self.price = price
+        self.leaves = leaves
+        self.fees = fees
+
+
+@final
 class Settlement:
     """The assets and fees of an instrument.
 
-    `fees` are those of all accounts that have none in `own_fees`. `fee_balance` gets them. `maker_fee` and `taker_fee`
-    are the amounts that the last trade cost.
+    `fees` are those of all accounts that have none in `own_fees`. `fee_balance` gets them. If buyers pay in the base
+    asset, `base_fee_balance` gets theirs; else it is None. `maker_fee` and `taker_fee` are the amounts that the last
+    trade cost.
     """
 
     __slots__ = (
@@ -61,6 +78,7 @@ class Settlement:
         "_base_factor",
         "base_asset",
         "base_decimals",
+        "base_fee_balance",
         "fee_balance",
         "fees",
         "maker_fee",
@@ -77,14 +95,15 @@ class Settlement:
         instrument: Instrument,
         base: AssetRecord,
         quote: AssetRecord,
-        fee_balance: Balance,
+        fee_balance_of: Callable[[str], Balance],
         own_fees: dict[str, Fees],
     ) -> None:
         self.base_asset = base.asset
         self.quote_asset = quote.asset
         self.base_decimals: i64 = base.decimals
         self.quote_decimals: i64 = quote.decimals
-        self.fee_balance = fee_balance
+        self.fee_balance = fee_balance_of(quote.asset)
+        self.base_fee_balance = fee_balance_of(base.asset) if instrument.fee_asset == RECEIVED else None
         self.fees = Fees(instrument.maker_fee or 0, instrument.taker_fee or 0)
         self.own_fees = own_fees
         self.maker_fee: i64 = 0
@@ -110,12 +129,59 @@ class Settlement:
         if side == SELL:
             return self.base_amount(leaves)
         cost = self.quote_amount(price * leaves)
-        if cost == NONE:
-            return NONE
+        if cost == NONE or self.base_fee_balance is not None:
+            return cost
         fee = fee_on(cost, fees.highest)
         if cost > MAX_INTEGER - fee:
             return NONE
         return cost + fee
+
+    def pays_in_base(self, side: i64) -> bool:
+        """Whether an order of this side pays its fee in the base asset."""
+        return side == BUY and self.base_fee_balance is not None
+
+    def sure_to_bring(self, entry: Leg) -> int:
+        """The least that the leaves of an entry bring, in the asset that it gets. It may be beyond 64 bits."""
+        leaves: int = entry.leaves
+        highest: int = max(0, entry.fees.highest)
+        if entry.side == BUY:
+            factor: int = self._base_factor
+            divisor: int = self._base_divisor
+            brought = leaves * factor // divisor
+            return brought - brought * highest // MOST_FEE if self.pays_in_base(BUY) else brought
+        price: int = max(0, entry.price)
+        factor, divisor = self.quote_factor, self.quote_divisor
+        brought = price * leaves * factor // divisor
+        return brought - brought * highest // MOST_FEE
+
+    def sure_quantity(self, entry: Leg) -> int:
+        """The quantity that an exit can count on, before it is rounded to a lot."""
+        if not self.pays_in_base(entry.side):
+            return entry.leaves
+        factor: int = self._base_factor
+        divisor: int = self._base_divisor
+        return self.sure_to_bring(entry) * divisor // factor
+
+    def needed_by_list(self, side: i64, entry: Leg | None, others: list[Leg]) -> int:
+        """What a list holds of the asset that orders of this side hold. `others` are its pair or its exits.
+
+        If one of the orders alone would hold more than fits 64 bits, so does the result.
+        """
+        needed: int = 0
+        for leg in others:
+            if leg.side == side:
+                needed = max(needed, self._needed_by(leg))
+        if entry is None or needed > MAX_INTEGER:
+            return needed
+        if entry.side == side:
+            return needed + self._needed_by(entry)
+        return max(0, needed - self.sure_to_bring(entry))
+
+    def _needed_by(self, leg: Leg) -> int:
+        if leg.side == BUY and leg.price == NONE:
+            return 0  # It never waits.
+        needed: int = self.needed(leg.side, leg.price, leg.leaves, leg.fees)
+        return _TOO_MUCH if needed == NONE else needed
 
     def base_amount(self, quantity: i64) -> i64:
         return _amount(quantity, self._base_factor, self._base_divisor)

@@ -1,4 +1,4 @@
-"""An order, its form in events and in snapshots, the queue in which it waits, and the account that owns it.
+"""An order, its form in events and in snapshots, its list, the queue in which it waits, and its account.
 
 Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
 """
@@ -12,8 +12,8 @@ from librt.strings import BytesWriter, write_i16_be, write_i32_be
 from mypy_extensions import mypyc_attr
 
 from raftbook.engine.state.amounts import product_fits
-from raftbook.engine.state.listing import Balance, Fees
-from raftbook.vocabulary.codes import ABOVE, BELOW, BUY, NONE, OPEN, UNTRIGGERED, or_none
+from raftbook.engine.state.listing import Balance, Fees, Leg
+from raftbook.vocabulary.codes import ABOVE, BELOW, BUY, INACTIVE, NONE, OCO, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.event_bytes import (
     FALSE,
@@ -27,8 +27,9 @@ from raftbook.vocabulary.event_bytes import (
     write_integer,
     write_text_bytes,
 )
+from raftbook.vocabulary.events import SET_BY_ENGINE
 from raftbook.vocabulary.snapshot_rows import TermsRow
-from raftbook.vocabulary.types import row_of, with_lowest_terms
+from raftbook.vocabulary.types import PERCENT_DECIMALS, Number, row_of, with_lowest_terms
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -37,12 +38,13 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.events import OrderState
     from raftbook.vocabulary.execution import ChangeRecorder
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
+    from raftbook.vocabulary.types import Reason
 
 
 _FIELDS_BEFORE_TAIL: Final = 19
-"""The fields of an OrderState before its tail."""
+"""The fields that every OrderState has."""
 _HEAD: Final = array_head(_FIELDS_BEFORE_TAIL)
-_TAIL_NAMES: Final = [field.name for field in TAIL]
+_TAIL_NAMES: Final = [*SET_BY_ENGINE, *[field.name for field in TAIL]]
 _AFTER_NIL: Final = (NIL - 0x100) << 8
 """Two bytes as an integer with a sign: nil, and the byte that is added to this. Compiled, this is faster than bytes."""
 _TWO_NILS: Final = _AFTER_NIL + NIL
@@ -50,25 +52,45 @@ _TWO_NILS: Final = _AFTER_NIL + NIL
 
 @final
 class Tail:
-    """The later fields of an order (commands.TAIL) as they were entered, in lowest terms. A tail never changes.
+    """The later fields of an order: those that the engine sets, then commands.TAIL as entered, in lowest terms.
 
     `fields` has those that are set, by name. `plain` has all up to the last of those, and `text` their bytes in events.
-    `head` begins an order with this tail. It is as long as that of any other order.
+    `head` begins an order with this tail. It is as long as that of any other order. A tail never changes.
+
+    `trailing_percent` is in hundredths of a percent, 0 if it has more decimals, and NONE without one.
     """
 
-    __slots__ = ("fields", "head", "plain", "text")
+    __slots__ = ("fields", "head", "plain", "text", "trailing_percent")
 
-    def __init__(self, values: list[object]) -> None:
-        self.fields = {_TAIL_NAMES[at]: value for at, value in enumerate(values) if value is not None}
+    def __init__(self, fields: dict[str, object]) -> None:
+        self.fields = {name: value for name, value in fields.items() if value is not None}
+        values = without_unset([fields.get(name) for name in _TAIL_NAMES], 0)
         self.plain: list[PlainValue] = decode_plain(encode_plain(values))
         self.text = b"".join([encode_plain(value) for value in values])
         self.head = array_head(_FIELDS_BEFORE_TAIL + len(values))
+        percent = fields.get("trailing_percent")
+        self.trailing_percent: int = (percent.to_units(PERCENT_DECIMALS) or 0) if isinstance(percent, Number) else NONE
 
 
 def tail_of(order: object) -> Tail | None:
     """The tail of a NewOrder or an OrderRow. None if none of its fields is set."""
-    values = without_unset([getattr(order, name) for name in _TAIL_NAMES], 0)
-    return Tail(with_lowest_terms(values)) if values else None
+    values = without_unset([getattr(order, name, None) for name in _TAIL_NAMES], 0)
+    return Tail(dict(zip(_TAIL_NAMES, with_lowest_terms(values), strict=False))) if values else None
+
+
+def tail_with(tail: Tail | None, changes: dict[str, object]) -> Tail:
+    return Tail(changes if tail is None else {**tail.fields, **changes})
+
+
+def number_in(tail: Tail | None, name: str) -> int:
+    """A field that is an integer or a word, NONE if it is not set."""
+    value = None if tail is None else tail.fields.get(name)
+    return int(value) if isinstance(value, int) else NONE
+
+
+def entered_in(tail: Tail | None) -> list[PlainValue]:
+    """The part of `plain` that was entered."""
+    return [] if tail is None else tail.plain[len(SET_BY_ENGINE) :]
 
 
 @final
@@ -77,10 +99,11 @@ class Terms:
     """What an order asks for. `expire_time` is log time, ns.
 
     If the order was entered with `spend` (in units of the quote asset), `quantity` follows from that. If the engine
-    has worked out a term of a new order, `entered` has the terms as they were entered.
+    has worked out a term of a new order, `entered` has the terms as they were entered. Those say in `cut_short` why an
+    order for an amount cannot use all of it.
     """
 
-    __slots__ = ("display_quantity", "entered", "expire_time", "price", "quantity", "spend", "stop_price")
+    __slots__ = ("cut_short", "display_quantity", "entered", "expire_time", "price", "quantity", "spend", "stop_price")
 
     def __init__(self, price: i64, quantity: i64, stop_price: i64, display_quantity: i64, expire_time: i64) -> None:
         self.price = price
@@ -90,16 +113,20 @@ class Terms:
         self.expire_time = expire_time
         self.spend: i64 = NONE
         self.entered: Terms | None = None
+        self.cut_short: Reason | None = None
 
-    def keep_as_entered(self) -> None:
-        self.entered = Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
-        self.entered.spend = self.spend
+    def keep_as_entered(self) -> Terms:
+        """Call this before the engine sets a term."""
+        if self.entered is None:
+            self.entered = Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
+            self.entered.spend = self.spend
+        return self.entered
 
     def row(self) -> list[PlainValue]:
         """The terms in a snapshot."""
         values: list[PlainValue] = [
             or_none(self.price),
-            self.quantity,
+            or_none(self.quantity),
             or_none(self.stop_price),
             or_none(self.display_quantity),
             or_none(self.expire_time),
@@ -152,7 +179,7 @@ class Order:
     `closed` is what `write` writes, once the order has ended.
 
     If money backs the order, it has the `fees` that its account had when it was accepted or last replaced. `held` is
-    what it holds while it waits (settlement.py).
+    what it holds while it waits (settlement.py). The orders of a list hold nothing, since their `order_list` does.
     """
 
     __slots__ = (
@@ -174,6 +201,7 @@ class Order:
         "next",
         "notional",
         "order_id",
+        "order_list",
         "order_type",
         "post_only",
         "previous",
@@ -219,6 +247,9 @@ class Order:
         self.hidden_quantity: i64 = 0
         self.notional: i64 = 0
         self.status: i64 = OPEN if terms.stop_price == NONE else UNTRIGGERED
+        if request.tail is not None and request.tail.trailing_percent != NONE:
+            self.status = UNTRIGGERED
+        self.order_list: OrderList | None = None
         self.arrival: i64 = 0
         # Its place in the book; None for all three while it has none.
         self.level: PriceLevel | None = None
@@ -234,15 +265,25 @@ class Order:
     @property
     def is_live(self) -> bool:
         """Whether it has not ended yet."""
-        return self.status in (OPEN, UNTRIGGERED)
+        return self.status in (OPEN, UNTRIGGERED, INACTIVE)
 
     @property
     def trigger(self) -> i64:
         """Of a stop: whether it waits for a last trade ABOVE or BELOW its stop price."""
-        of_buy = row_of(self.order_type).trigger
-        if self.side == BUY:
-            return of_buy
-        return ABOVE + BELOW - of_buy
+        return trigger_of(self.order_type, self.side, self.tail)
+
+    @property
+    def is_trailing(self) -> bool:
+        """Whether it has started to trail."""
+        return self.tail is not None and "trailing_since" in self.tail.fields
+
+    def set_trailing_since(self, time: int | None) -> None:
+        self.tail = tail_with(self.tail, {"trailing_since": time})
+        self.renew_text()
+
+    def leg(self) -> Leg:
+        assert self.fees is not None, "the order is not backed by money"
+        return Leg(self.side, self.price, self.leaves_quantity, self.fees)
 
     def fill(self, price: i64, quantity: i64) -> None:
         self.filled_quantity += quantity
@@ -251,6 +292,9 @@ class Order:
 
     def hold(self) -> None:
         """Let a waiting order hold what it needs now. O(1)."""
+        if self.order_list is not None:
+            self.order_list.hold()
+            return
         settlement, fees = self.listing.settlement, self.fees
         assert settlement is not None, "the order is not backed by money"
         assert fees is not None, "an order that is backed by money has fees"
@@ -279,7 +323,7 @@ class Order:
             and request.time_in_force == self.time_in_force
             and request.post_only == self.post_only
             and (listing.self_trade_prevention if prevention == NONE else prevention) == self.self_trade_prevention
-            and (b"" if request.tail is None else request.tail.text) == (b"" if self.tail is None else self.tail.text)
+            and entered_in(request.tail) == entered_in(self.tail)
         )
 
     def terms(self) -> Terms:
@@ -388,6 +432,70 @@ class Order:
         out = BytesWriter()
         self.write(out)
         return decode_order(out.getvalue())
+
+
+def trigger_of(order_type: i64, side: i64, tail: Tail | None) -> i64:
+    named: i64 = number_in(tail, "trigger")
+    if named != NONE:
+        return named
+    of_buy = row_of(order_type).trigger
+    if side == BUY:
+        return of_buy
+    return ABOVE + BELOW - of_buy
+
+
+@final
+class OrderList:
+    """The live `orders` of a list, by order id, and what they hold together.
+
+    An order that has ended still knows its list, but the list forgets it. So no cycle of references remains.
+    """
+
+    __slots__ = ("account", "entry_id", "held_base", "held_quote", "list_id", "listing", "orders")
+
+    def __init__(self, member: Order) -> None:
+        """The list of this order, still empty."""
+        self.account = member.account
+        self.listing = member.listing
+        self.list_id = number_in(member.tail, "list_id")
+        self.entry_id = NONE if number_in(member.tail, "list_type") == OCO else self.list_id
+        self.orders: list[Order] = []
+        self.held_base: i64 = 0
+        self.held_quote: i64 = 0
+
+    def add(self, order: Order) -> None:
+        order.order_list = self
+        self.orders.append(order)
+
+    def others(self, order: Order) -> list[Order]:
+        return [other for other in self.orders if other is not order]
+
+    def partner(self, order: Order) -> Order | None:
+        """The other order of its pair, if that is live."""
+        for other in self.orders:
+            if other is not order and self.entry_id not in (order.order_id, other.order_id):
+                return other
+        return None
+
+    def needed(self, side: i64, changed: dict[int, Leg]) -> int:
+        """What it would hold of the asset of this side if some of its orders, by order id, had other terms."""
+        assert self.listing.settlement is not None, "the list is not backed by money"
+        legs = {order.order_id: order.leg() for order in self.orders} | changed
+        entry = legs.pop(self.entry_id, None)
+        return self.listing.settlement.needed_by_list(side, entry, [*legs.values()])
+
+    def hold(self) -> None:
+        """Hold what its orders need now. O(1)."""
+        settlement = self.listing.settlement
+        if settlement is not None:
+            base: i64 = self.needed(SELL, {})
+            quote: i64 = self.needed(BUY, {})
+            if base != self.held_base:
+                self.account.balance(settlement.base_asset).held += base - self.held_base
+            if quote != self.held_quote:
+                self.account.balance(settlement.quote_asset).held += quote - self.held_quote
+            self.held_base = base
+            self.held_quote = quote
 
 
 @final
@@ -567,7 +675,7 @@ def _fees_of(maker_fee: int, taker_fee: int, current: Fees | None) -> Fees:
 def terms_of(row: OrderRow | TermsRow) -> Terms:
     terms = Terms(
         _or_missing(row.price),
-        row.quantity,
+        _or_missing(row.quantity),
         _or_missing(row.stop_price),
         _or_missing(row.display_quantity),
         _or_missing(row.expire_time),

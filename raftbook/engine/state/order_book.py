@@ -1,7 +1,8 @@
 """The order book of one instrument: who waits at which price, and in which order.
 
     OrderBook ── bids, asks: BookSide ── levels by rank: PriceLevel ── head ⇄ … ⇄ tail: Order
-              └─ buy_stops, sell_stops: Ladder ── the same, by stop price
+              ├─ stops_above, stops_below: Ladder ── the same, by stop price
+              └─ buy_trail, sell_trail: Trail ── the stops that trail (trail.py)
 
 It keeps orders in price-time priority and its sums right. matching.py decides when orders trade, and validation.py who
 may place them.
@@ -19,12 +20,14 @@ at most r. Matching needs no code for buys and other code for sells.
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.state.listing import Listing
 from raftbook.engine.state.order import PriceLevel
 from raftbook.engine.state.ranks import Ranks
-from raftbook.vocabulary.codes import ABOVE, BUY, NONE, SELL, TRADING, UNTRIGGERED, or_none
+from raftbook.engine.state.trail import Trail
+from raftbook.vocabulary.codes import ABOVE, BUY, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.execution import ChangeRecorder, Touched
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
@@ -34,7 +37,7 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import Order
+    from raftbook.engine.state.order import Order, OrderList
     from raftbook.vocabulary.records import Instrument
 
 _NOT_RECORDED: Final = ChangeRecorder(is_on=False)
@@ -157,14 +160,19 @@ class OrderBook:
     price and `ioc`, by order id. `indication` is the last one that was reported, and `indicated_sequence` the
     `sequence` up to which it is true. `last_arrival` counts the stops that came to wait. `trades` holds the latest
     trades as events have them. `recorder` has the changes of bids and asks in the entry at work.
+
+    `inactive` has the exits of lists that have not started, by order id. `due_lists` has those of their lists whose
+    entries are filled, by list id and in that sequence.
     """
 
     __slots__ = (
         "asks",
         "bids",
-        "buy_stops",
+        "buy_trail",
+        "due_lists",
         "first_sequence",
         "highest_trade",
+        "inactive",
         "indicated_sequence",
         "indication",
         "last_arrival",
@@ -173,8 +181,10 @@ class OrderBook:
         "lowest_trade",
         "phase",
         "recorder",
-        "sell_stops",
+        "sell_trail",
         "sequence",
+        "stops_above",
+        "stops_below",
         "symbol",
         "trades",
         "trades_before",
@@ -198,9 +208,13 @@ class OrderBook:
         self.recorder = ChangeRecorder(is_on=True)
         self.bids = BookSide(BUY, self.recorder)
         self.asks = BookSide(SELL, self.recorder)
-        # A rising price reaches the lowest buy stop first, a falling one the highest sell stop.
-        self.buy_stops = Ladder(1, _NOT_RECORDED)
-        self.sell_stops = Ladder(-1, _NOT_RECORDED)
+        # A rising price reaches the lowest of the stops above first, a falling one the highest of those below.
+        self.stops_above = Ladder(1, _NOT_RECORDED)
+        self.stops_below = Ladder(-1, _NOT_RECORDED)
+        self.buy_trail = Trail(BUY, instrument.tick_size)
+        self.sell_trail = Trail(SELL, instrument.tick_size)
+        self.inactive: dict[int, Order] = {}
+        self.due_lists: dict[int, OrderList] = {}
         self.last_arrival: i64 = 0
         self.until_uncross: dict[int, Order] = {}
         self.indication = NO_INDICATION
@@ -222,10 +236,23 @@ class OrderBook:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no order waits, in the book or among the stops."""
-        waiting = (self.bids.best, self.asks.best, self.buy_stops.best, self.sell_stops.best)
-        unpriced = (self.bids.unpriced.head, self.asks.unpriced.head)
-        return waiting == (None,) * 4 and unpriced == (None, None)
+        """Whether it has no live order."""
+        resting = (self.bids.best, self.asks.best, self.bids.unpriced.head, self.asks.unpriced.head)
+        return resting == (None,) * 4 and not self.has_stops and not self.inactive
+
+    @property
+    def has_stops(self) -> bool:
+        return not (
+            self.stops_above.best is None
+            and self.stops_below.best is None
+            and self.buy_trail.queue.head is None
+            and self.sell_trail.queue.head is None
+        )
+
+    def stops(self) -> list[Order]:
+        """Those that are untriggered, in the order in which they arrived. O(n log n)."""
+        stops = [*self.stops_above.orders(), *self.stops_below.orders(), *self.buy_trail.queue, *self.sell_trail.queue]
+        return sorted(stops, key=attrgetter("arrival"))
 
     def side_of(self, side: i64) -> BookSide:
         """Where an order of this side rests."""
@@ -235,9 +262,13 @@ class OrderBook:
         """What an order of this side trades with."""
         return self.asks if side == BUY else self.bids
 
-    def stops_of(self, trigger: i64) -> Ladder:
-        """Where a stop waits for a last trade ABOVE or BELOW its price."""
-        return self.buy_stops if trigger == ABOVE else self.sell_stops
+    def stops_of(self, stop: Order) -> Ladder:
+        """Where a stop waits for its stop price. Without one it waits above the price 0, so for any last trade."""
+        return self.stops_above if stop.stop_price == NONE or stop.trigger == ABOVE else self.stops_below
+
+    def trail_of(self, stop: Order) -> Trail:
+        """Where a stop waits once it trails."""
+        return self.buy_trail if stop.side == BUY else self.sell_trail
 
     def untouched(self) -> Touched:
         """The book as it is now, with no events and no changes."""
@@ -261,11 +292,18 @@ class OrderBook:
         self.phase = phase
 
     def withdraw(self, order: Order) -> None:
-        """Remove a waiting order from the book or from the stops. An iceberg hides nothing then. O(log levels)."""
-        if order.status == UNTRIGGERED:
-            self.stops_of(order.trigger).remove(order)
-        else:
+        """Remove a live order from where it waits, if it does. An iceberg hides nothing then. O(log levels)."""
+        if order.level is None:
+            if order.status == INACTIVE:
+                assert order.order_list is not None, "only a list has inactive orders"
+                del self.inactive[order.order_id]
+                self.due_lists.pop(order.order_list.list_id, None)
+        elif order.status == OPEN:
             self.side_of(order.side).remove(order)
             order.hidden_quantity = 0
             if self.until_uncross:
                 self.until_uncross.pop(order.order_id, None)
+        elif order.is_trailing:
+            self.trail_of(order).remove(order)
+        else:
+            self.stops_of(order).remove(order)

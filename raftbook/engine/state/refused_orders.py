@@ -5,7 +5,8 @@ may have them in any order. Without a memory, a late copy could be accepted afte
 would rest that its owner believes refused. So a copy of a remembered order gets the same refusal, and changes nothing.
 
 A copy has the same account, client order id and content. The content is all fields except `not_after`, and 100.5 is the
-same price as 100.50. An order with other content under the same id is a new order, and is checked as one.
+same price as 100.50. An order with other content under the same id is a new order, and is checked as one. A
+list is remembered as a whole, under the client order id of its first order.
 
 **How long.** A refusal is remembered until log time passes the latest `not_after` of the copies that were answered. So
 a copy with a later `not_after` prolongs the memory. When the memory ends, all these copies are late, and log time never
@@ -15,7 +16,8 @@ goes back. This guarantees:
 
 Two refusals need no memory. After `submission_expired`, these copies are late already. (A copy with a later `not_after`
 is a new attempt, which the client asks for.) After `duplicate_client_order_id`, the order that has the id is remembered
-itself, for much longer than copies are under way.
+itself, for much longer than copies are under way. But if the refused order has a higher `generation`, it could be
+accepted when that one has ended. So this refusal is remembered.
 
 **Limits.**
 
@@ -28,8 +30,8 @@ itself, for much longer than copies are under way.
   does not prolong the memory.
 - If an account has more refused orders than its limit, its oldest is forgotten first. From feature level 2 on, there is
   also a limit for all accounts together. Then the refusal that would be forgotten next is forgotten at once.
-- If an order with other content is accepted under the id, the refusals under this id are forgotten. From then on,
-  copies are refused with `duplicate_client_order_id`.
+- If an order with other content is accepted under the id, the refusals under this id are forgotten, except those of
+  a higher `generation`. From then on, copies are refused with `duplicate_client_order_id`.
 
 O(1) to find, O(log remembered) to remember and to forget. Without refused orders it costs nothing.
 """
@@ -41,7 +43,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from sortedcontainers import SortedDict
 
-from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.commands import NewList, NewOrder
 from raftbook.vocabulary.types import with_lowest_terms
 
 if TYPE_CHECKING:
@@ -58,7 +61,9 @@ class RefusedOrder:
 
     __slots__ = ("content", "detail", "not_after", "number", "reason")
 
-    def __init__(self, content: NewOrder, reason: Reason, detail: str | None, not_after: int, number: int) -> None:
+    def __init__(
+        self, content: NewOrder | NewList, reason: Reason, detail: str | None, not_after: int, number: int
+    ) -> None:
         self.content = content
         self.reason = reason
         self.detail = detail
@@ -72,7 +77,7 @@ class RefusedOrdersOfAccount:
     __slots__ = ("by_client_order_id", "oldest_first")
 
     def __init__(self) -> None:
-        self.by_client_order_id: dict[str, dict[NewOrder, RefusedOrder]] = {}
+        self.by_client_order_id: dict[str, dict[NewOrder | NewList, RefusedOrder]] = {}
         self.oldest_first: OrderedDict[int, RefusedOrder] = OrderedDict()
 
 
@@ -97,14 +102,14 @@ class RefusedOrders:
         self.by_expiry: SortedByExpiry = SortedDict()
         self.last_number = 0
 
-    def under_id(self, account_name: str, client_order_id: str) -> dict[NewOrder, RefusedOrder] | None:
+    def under_id(self, account_name: str, client_order_id: str) -> dict[NewOrder | NewList, RefusedOrder] | None:
         """The account's refusals under this client order id, by their content; None if there are none. O(1)."""
         account = self.accounts.get(account_name)
         return None if account is None else account.by_client_order_id.get(client_order_id)
 
     def remember(
         self,
-        content: NewOrder,
+        content: NewOrder | NewList,
         reason: Reason,
         detail: str | None,
         *,
@@ -118,7 +123,7 @@ class RefusedOrders:
             account = self.accounts[content.account] = RefusedOrdersOfAccount()
         self.last_number += 1
         refused = RefusedOrder(content, reason, detail, not_after, self.last_number)
-        account.by_client_order_id.setdefault(content.client_order_id, {})[content] = refused
+        account.by_client_order_id.setdefault(first_order(content).client_order_id, {})[content] = refused
         account.oldest_first[refused.number] = refused
         self.by_expiry[not_after, refused.number] = refused
         if len(account.oldest_first) > limit_per_account:
@@ -133,10 +138,11 @@ class RefusedOrders:
             refused.not_after = not_after
             self.by_expiry[not_after, refused.number] = refused
 
-    def forget_id(self, account_name: str, client_order_id: str) -> None:
-        """Forget the refusals under this client order id, since an order has taken it. There must be some."""
-        for refused in list(self.accounts[account_name].by_client_order_id[client_order_id].values()):
-            self._forget(refused)
+    def forget_id(self, account_name: str, client_order_id: str, generation: int) -> None:
+        """Forget the refusals under this client order id, since an order of this generation has taken it."""
+        for refused in list((self.under_id(account_name, client_order_id) or {}).values()):
+            if (first_order(refused.content).generation or NONE) <= generation:
+                self._forget(refused)
 
     def forget_expired(self, time: int) -> None:
         """Forget what is not to be remembered at log time `time` (ns). O(log remembered) for each, O(1) without any."""
@@ -149,10 +155,10 @@ class RefusedOrders:
     def _forget(self, refused: RefusedOrder) -> None:
         content = refused.content
         account = self.accounts[content.account]
-        under_id = account.by_client_order_id[content.client_order_id]
+        under_id = account.by_client_order_id[first_order(content).client_order_id]
         del under_id[content]
         if not under_id:
-            del account.by_client_order_id[content.client_order_id]
+            del account.by_client_order_id[first_order(content).client_order_id]
         del account.oldest_first[refused.number]
         if not account.oldest_first:
             del self.accounts[content.account]
@@ -164,6 +170,16 @@ class RefusedOrders:
             yield from account.oldest_first.values()
 
 
-def content_of(command: NewOrder) -> NewOrder:
-    """What copies of an order have in common: no `not_after`, numbers in lowest terms. O(1)."""
-    return NewOrder._make(with_lowest_terms(command._replace(not_after=None)))
+def first_order(content: NewOrder | NewList) -> NewOrder:
+    return content.orders[0] if isinstance(content, NewList) else content
+
+
+def content_of(command: NewOrder | NewList) -> NewOrder | NewList:
+    """What copies have in common: no `not_after`, numbers in lowest terms. O(1)."""
+    if isinstance(command, NewList):
+        return command._replace(orders=tuple([_content_of(order) for order in command.orders]), not_after=None)
+    return _content_of(command)
+
+
+def _content_of(order: NewOrder) -> NewOrder:
+    return NewOrder._make(with_lowest_terms(order._replace(not_after=None)))

@@ -99,13 +99,16 @@ class OrderRegistry:
             self.expiries.discard(order)
         if self.limited_symbols and order.symbol in self.limited_symbols:
             self._count_out(account, order.symbol)
+        if order.order_list is not None:
+            order.order_list.orders.remove(order)
         self.closed.add(order)
 
-    def has_too_many_open(self, account_name: str, symbol: str) -> bool:
-        """Whether the account has as many live orders in this instrument as it may have. O(1)."""
+    def has_too_many_open(self, account_name: str, symbol: str, more: int) -> bool:
+        """Whether the account's live orders in this instrument, and so many `more`, are as many as it may have."""
         limit = self.limited_symbols.get(symbol)
         account = self.accounts.get(account_name)
-        return limit is not None and account is not None and account.open_counts.get(symbol, 0) >= limit
+        count = 0 if account is None else account.open_counts.get(symbol, 0)
+        return limit is not None and count + more >= limit
 
     @staticmethod
     def _count_out(account: Account, symbol: str) -> None:

@@ -48,7 +48,7 @@ from raftbook.vocabulary.codes import (
     or_none,
 )
 from raftbook.vocabulary.command_bytes import COMMAND_VERSION
-from raftbook.vocabulary.commands import FIELD_COUNTS, FROZEN_FIELDS, CancelOrder, NewOrder, ReplaceOrder, without_tail
+from raftbook.vocabulary.commands import FIELD_COUNTS, FROZEN_FIELDS, NO_QUANTITY, CancelOrder, NewOrder, ReplaceOrder
 from raftbook.vocabulary.types import (
     CLIENT_ORDER_IDS,
     IDENTIFIERS,
@@ -125,12 +125,15 @@ class Request(OrderRequest):
         "expire_time",
         "feature_level",
         "has_later_terms",
+        "implied_quantity",
+        "is_exit",
         "known_account",
         "known_order",
         "not_after",
         "number_decimals",
         "order_id",
         "original",
+        "place",
         "plain",
         "price",
         "price_decimals",
@@ -186,6 +189,20 @@ class Request(OrderRequest):
         """Of the number that was read last."""
         self.terms = Terms(NONE, NONE, NONE, NONE, NONE)
         """In the instrument's units. `validation.py` sets them."""
+        # These are for the orders of a list. Each has a request of its own.
+        self.place: i64 = NONE
+        """How many orders of its list come before it."""
+        self.is_exit = False
+        self.implied_quantity: i64 = NONE
+        """What an exit gets if it names no quantity."""
+
+    def of_order(self, order: NewOrder) -> Request:
+        """A request of its own for this order, whose fields have the right types."""
+        request = Request(self._books, self._registry)
+        request.feature_level = self.feature_level
+        request.original = order
+        request.take(order)
+        return request
 
     def forget_accounts(self) -> None:
         """Call this when accounts are dropped."""
@@ -240,11 +257,32 @@ class Request(OrderRequest):
         command = self.command()
         if not isinstance(command, NewOrder):
             return OTHER
-        frozen = encode_command(without_tail(command))
-        self._read_new_order(frozen, 3, frozen[0])
-        self.has_later_terms = True
-        self.tail = tail_of(command)
+        self.take(command)
         return NEW_ORDER
+
+    def take(self, order: NewOrder) -> None:
+        """Set the fields from an object."""
+        self.symbol, self.account = order.symbol, order.account
+        self.book = self._books.get(order.symbol)
+        self.known_account = self._registry.accounts.get(order.account)
+        self.client_order_id = order.client_order_id.encode()
+        self.known_order = self._registry.find(order.account, order.client_order_id)
+        if self.known_order is None:
+            self.known_order = self._registry.closed.find(order.account, self.client_order_id)
+        self.side = int(order.side)
+        self.order_type = int(order.order_type)
+        self.time_in_force = int(order.time_in_force)
+        self.post_only = order.post_only
+        self.price, self.price_decimals = _parts(order.price)
+        self.quantity, self.quantity_decimals = _parts(None if order.quantity == NO_QUANTITY else order.quantity)
+        self.stop_price, self.stop_price_decimals = _parts(order.stop_price)
+        self.display_quantity, self.display_quantity_decimals = _parts(order.display_quantity)
+        self.spend, self.spend_decimals = _parts(order.spend)
+        self.not_after = NONE if order.not_after is None else order.not_after
+        self.expire_time = NONE if order.expire_time is None else order.expire_time
+        self.self_trade_prevention = NONE if order.self_trade_prevention is None else int(order.self_trade_prevention)
+        self.has_later_terms = True
+        self.tail = tail_of(order)
 
     # These methods read from `at` on, and return where they ended.
 
@@ -479,3 +517,12 @@ BELOW_ZERO: Final = -2
 """The mantissa of every number below zero."""
 BEYOND_64_BITS: Final = -1
 """The decimals of every number whose mantissa does not fit."""
+
+
+def _parts(number: Number | None) -> tuple[int, int]:
+    """Mantissa and decimals, as a request has them."""
+    if number is None:
+        return NONE, 0
+    if number.mantissa > MAX_INTEGER:
+        return MAX_INTEGER, BEYOND_64_BITS
+    return BELOW_ZERO if number.mantissa < 0 else number.mantissa, number.decimals

@@ -243,9 +243,9 @@ class State:
         if instrument.base_asset is None or instrument.quote_asset is None or instrument.fee_account is None:
             return
         base, quote = self.funds.assets[instrument.base_asset], self.funds.assets[instrument.quote_asset]
-        fee_balance = self.registry.account(instrument.fee_account).balance(quote.asset)
+        fee_account = self.registry.account(instrument.fee_account)
         own_fees = {} if listing.settlement is None else listing.settlement.own_fees
-        listing.settlement = Settlement(instrument, base, quote, fee_balance, own_fees)
+        listing.settlement = Settlement(instrument, base, quote, fee_account.balance, own_fees)
 
     def account_record(self, name: str) -> AccountRecord:
         return self.accounts.get(name) or AccountRecord(name)

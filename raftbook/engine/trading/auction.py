@@ -14,9 +14,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.engine.state.amounts import product_fits
-from raftbook.engine.trading.matching import after_fill
+from raftbook.engine.trading.endings import end_order, tell_lists
+from raftbook.engine.trading.matching import after_fill, why_it_cannot_rest
 from raftbook.engine.trading.settlement import settle
-from raftbook.vocabulary.codes import AUCTION, AUCTION_UNCROSSED, CANCELED, NONE, ORDER_CANCELED
+from raftbook.vocabulary.codes import AUCTION, AUCTION_UNCROSSED, CANCELED, NONE
 from raftbook.vocabulary.events import NO_INDICATION, Indication
 from raftbook.vocabulary.types import MAX_INTEGER, Reason, Side
 
@@ -63,7 +64,7 @@ def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
         outcome = indication(book)
     left_over = [*book.bids.unpriced, *book.asks.unpriced, *book.until_uncross.values()]
     for order in sorted(left_over, key=lambda order: order.order_id):
-        _cancel(order, Reason.NO_LIQUIDITY if order.price == NONE else Reason.IOC, book, registry, journal)
+        end_order(order, CANCELED, why_it_cannot_rest(order), book, registry, journal)
 
 
 def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Journal) -> int:
@@ -79,7 +80,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
             (order for order in (buy, sell) if not product_fits(price, quantity, order.notional)), None
         )
         if unfit is not None:
-            _cancel(unfit, Reason.OUT_OF_RANGE, book, registry, journal)
+            end_order(unfit, CANCELED, Reason.OUT_OF_RANGE, book, registry, journal)
             continue
         maker, taker = (buy, sell) if buy.order_id < sell.order_id else (sell, buy)
         for order in (maker, taker):
@@ -90,22 +91,17 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
         if book.listing.settlement is not None:
             settle(book.listing.settlement, maker, taker, price, quantity)
         journal.traded(book, maker, taker, price, quantity, in_auction=True)
+        tell_lists(maker, taker, book, registry, journal)
         for order in (maker, taker):
             assert order.level is not None
             if order.leaves_quantity and order.price != NONE and not order.notional_fits():
                 # A sell that was paid more than it asked for; no trade to come may find that it is too much.
-                _cancel(order, Reason.OUT_OF_RANGE, book, registry, journal)
+                end_order(order, CANCELED, Reason.OUT_OF_RANGE, book, registry, journal)
                 continue
             after_fill(order, order.level, book.side_of(order.side), book, registry, journal)
             if order.leaves_quantity == 0:
                 book.until_uncross.pop(order.order_id, None)
         total += quantity
-
-
-def _cancel(order: Order, reason: Reason, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
-    book.withdraw(order)
-    registry.close(order, CANCELED)
-    journal.order_event(ORDER_CANCELED, book, order, reason, NONE)
 
 
 def _first(side: BookSide, price: int) -> Order | None:

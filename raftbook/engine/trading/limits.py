@@ -13,11 +13,13 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
     DEFAULT_FEE_ACCOUNT,
     FEE_DECIMALS,
+    HUNDRED_PERCENT,
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_FEE,
     MOST_PERCENT,
     PERCENT_DECIMALS,
+    FeeAsset,
     Reason,
     SelfTradePrevention,
 )
@@ -29,13 +31,23 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.commands import AddInstrument
     from raftbook.vocabulary.types import Number
 
-_WHOLE: Final = 100 * 10**PERCENT_DECIMALS
-"""A hundred percent, in hundredths of a percent."""
+_STOP_PROTECTION: Final = 500
+"""How far above its stop price a `stop` may buy if the instrument has no `market_protection`: 5 percent."""
 
 
 def band_around(last_price: int, band: int) -> tuple[int, int]:
     """The lowest and the highest price inside `band`. O(1)."""
-    return -(last_price * (band - _WHOLE) // _WHOLE), last_price * (_WHOLE + band) // _WHOLE
+    lowest = -(last_price * (band - HUNDRED_PERCENT) // HUNDRED_PERCENT)
+    return lowest, last_price * (HUNDRED_PERCENT + band) // HUNDRED_PERCENT
+
+
+def price_of_buying_stop(book: OrderBook, stop_price: int, trailing_percent: int) -> int:
+    """The most that it pays. Both arguments may be NONE. The result may be beyond 64 bits."""
+    instrument = book.instrument
+    percent = (instrument.market_protection or _STOP_PROTECTION) + max(0, trailing_percent)
+    last_price: int = book.last_trade
+    _, highest = band_around(last_price if stop_price == NONE else stop_price, percent)
+    return highest // instrument.tick_size * instrument.tick_size
 
 
 def _protection_limit(best_price: int, side: int, protection: int) -> int:
@@ -150,12 +162,13 @@ def instrument_of(command: AddInstrument) -> Instrument | Refusal:
 def _with_assets(instrument: Instrument, command: AddInstrument) -> Instrument | Refusal:
     base, quote = command.base_asset, command.quote_asset
     if base is None and quote is None:
-        if command.maker_fee is None and command.taker_fee is None and command.fee_account is None:
+        if (command.maker_fee, command.taker_fee, command.fee_account, command.fee_asset) == (None,) * 4:
             return instrument
         return _invalid("only an instrument with a base_asset and a quote_asset has fees")
     if base is None or quote is None or base == quote:
         return _invalid("name both base_asset and quote_asset, and not the same")
-    fees = fees_of(command.maker_fee, command.taker_fee)
+    fee_asset = command.fee_asset if command.fee_asset == FeeAsset.RECEIVED else None
+    fees = fees_of(command.maker_fee, command.taker_fee, fee_asset)
     if isinstance(fees, Refusal):
         return fees
     maker_fee, taker_fee = fees
@@ -165,10 +178,13 @@ def _with_assets(instrument: Instrument, command: AddInstrument) -> Instrument |
         maker_fee=maker_fee,
         taker_fee=taker_fee,
         fee_account=command.fee_account or DEFAULT_FEE_ACCOUNT,
+        fee_asset=fee_asset,
     )
 
 
-def fees_of(maker_fee: Number | None, taker_fee: Number | None) -> tuple[int, int] | Refusal:
+def fees_of(
+    maker_fee: Number | None, taker_fee: Number | None, fee_asset: FeeAsset | None
+) -> tuple[int, int] | Refusal:
     """Of maker and taker, in ten-thousandths of a percent. O(1)."""
     maker = 0 if maker_fee is None else maker_fee.to_units(FEE_DECIMALS)
     taker = 0 if taker_fee is None else taker_fee.to_units(FEE_DECIMALS)
@@ -176,6 +192,8 @@ def fees_of(maker_fee: Number | None, taker_fee: Number | None) -> tuple[int, in
         return _invalid(f"maker_fee must be from -100 to 100 percent, with at most {FEE_DECIMALS} decimals")
     if taker is None or not 0 <= taker <= MOST_FEE:
         return _invalid(f"taker_fee must be from 0 to 100 percent, with at most {FEE_DECIMALS} decimals")
+    if maker < 0 and fee_asset is not None:
+        return _invalid("maker_fee must not be negative with fee_asset received: the taker pays in another asset")
     return maker, taker
 
 

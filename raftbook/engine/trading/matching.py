@@ -1,7 +1,8 @@
 """Matching: what an arriving order does to the book, from its arrival to its end or its rest.
 
 This is the one place where an order trades with the book (auction.py lets a whole book trade with itself). `arrive`
-runs an order that is in no book: a new one, one that lost its place by a replace, or an elected stop. The rules are
+runs an order that is in no book: a new one, one that lost its place by a replace, an elected stop, or an exit. The
+rules are
 those of every price-time market (Nasdaq Equity 4, Rule 4757; CME's FIFO):
 
 1. The best price first, and at one price whoever has waited longest.
@@ -21,6 +22,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.state.amounts import product_fits
+from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.limits import set_reach
 from raftbook.engine.trading.self_trade import available_to, prevent_self_trade
 from raftbook.engine.trading.settlement import settle
@@ -33,8 +35,8 @@ from raftbook.vocabulary.codes import (
     NO_PREVENTION,
     NONE,
     OPEN,
-    ORDER_CANCELED,
     ORDER_RESTATED,
+    STOP,
 )
 from raftbook.vocabulary.types import MAX_INTEGER, Reason
 
@@ -62,7 +64,7 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Jour
         _gather(order, book, registry, journal)
         return
     time_in_force = order.time_in_force
-    remainder_reason = _NO_LIQUIDITY if order.price == NONE else _BY_IOC
+    remainder_reason: Reason | None = None
     makers = book.opposite_of(order.side)
     if makers.best is not None and (order.price == NONE or makers.reaches(order.price)):
         limit_rank = set_reach(order.price, order.side, book)
@@ -72,8 +74,7 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Jour
         stopped_by = _trade(order, makers, limit_rank, book, registry, journal)
         if order.leaves_quantity == 0:
             if order.status == OPEN:
-                registry.close(order, FILLED)
-                journal.filled(order)
+                _end_taker(order, book, registry, journal)
             return
         if stopped_by is not None:
             if stopped_by is Reason.OUT_OF_RANGE:
@@ -84,17 +85,38 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Jour
             remainder_reason = stopped_by
     elif time_in_force == FOK:
         remainder_reason = _BY_FOK
-    if order.price == NONE or time_in_force in (IOC, FOK):
-        _cancel_remainder(order, remainder_reason, book, registry, journal)
+    if order.price == NONE or time_in_force in (IOC, FOK) or order.order_type == STOP:
+        _cancel_remainder(order, remainder_reason or why_it_cannot_rest(order), book, registry, journal)
     else:
         _rest(order, book, registry, journal)
+
+
+def why_it_cannot_rest(order: Order) -> Reason:
+    """Of an order without a price, a `stop` that was given one, or an `ioc`."""
+    if order.price == NONE:
+        return _NO_LIQUIDITY
+    return Reason.MARKET_PROTECTION if order.order_type == STOP else _BY_IOC
+
+
+def waits_for_uncross(order: Order) -> bool:
+    """Whether an order with a price leaves the book after an uncross."""
+    return order.price != NONE and (order.time_in_force == IOC or order.order_type == STOP)
+
+
+def _end_taker(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+    """It has traded its whole quantity. An order for an amount is not filled if that was all that the book had."""
+    if order.entered is not None and order.entered.cut_short is not None:
+        _cancel_remainder(order, order.entered.cut_short, book, registry, journal)
+    else:
+        registry.close(order, FILLED)
+        journal.filled(order)
 
 
 def _gather(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
     """Wait for the uncross."""
     assert order.time_in_force != FOK, "a fok is refused in an auction"
     _rest(order, book, registry, journal)
-    if order.time_in_force == IOC and order.price != NONE and order.status == OPEN:
+    if order.status == OPEN and waits_for_uncross(order):
         book.until_uncross[order.order_id] = order
 
 
@@ -102,10 +124,10 @@ def _rest(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journ
     """Put the order into the book, or cancel it if its notional or all quantities at its price could exceed 64 bits.
 
     New orders and replaces were checked for this before. So it can happen only to a sell that traded above its limit,
-    and to an elected stop. O(1), O(log levels) at a new price.
+    to an elected stop, and to an exit. O(1), O(log levels) at a new price.
     """
     side = book.side_of(order.side)
-    if order.price != NONE and (order.notional != 0 or order.stop_price != NONE):
+    if order.price != NONE and (order.notional != 0 or order.stop_price != NONE or order.tail is not None):
         level = side.level_at(order.price)
         if not order.notional_fits() or (level is not None and not level.has_room_for(order.leaves_quantity)):
             _cancel_remainder(order, Reason.OUT_OF_RANGE, book, registry, journal)
@@ -134,7 +156,7 @@ def _trade(
         maker = level.head
         assert maker is not None, "an empty level stayed in the book"
         if prevents and maker.account is taker.account:
-            prevent_self_trade(taker, maker, makers, book, registry, journal)
+            prevent_self_trade(taker, maker, book, registry, journal)
             if taker.status != OPEN:
                 return None
             continue
@@ -151,6 +173,8 @@ def _trade(
         if settlement is not None:
             settle(settlement, maker, taker, price, quantity)
         journal.traded(book, maker, taker, price, quantity, in_auction=False)
+        if maker.order_list is not None or taker.order_list is not None:
+            tell_lists(maker, taker, book, registry, journal)
         after_fill(maker, level, makers, book, registry, journal)
     return None
 
@@ -197,5 +221,4 @@ def _can_fill(taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) 
 
 def _cancel_remainder(order: Order, reason: Reason, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
     """End an order that is in no book."""
-    registry.close(order, CANCELED)
-    journal.order_event(ORDER_CANCELED, book, order, reason, NONE)
+    end_order(order, CANCELED, reason, book, registry, journal)

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from raftbook.engine.trading.endings import end_order, end_others
 from raftbook.vocabulary.codes import (
     CANCEL_BOTH,
     CANCEL_NEWEST,
     CANCEL_OLDEST,
     CANCELED,
     DECREMENT_AND_CANCEL,
-    ORDER_CANCELED,
     ORDER_RESTATED,
 )
 from raftbook.vocabulary.types import Reason
@@ -25,15 +25,13 @@ if TYPE_CHECKING:
 
     from raftbook.engine.state.event_writer import Journal
     from raftbook.engine.state.order import Order, PriceLevel
-    from raftbook.engine.state.order_book import BookSide, OrderBook
+    from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
 
 _SELF_TRADE: Final = Reason.SELF_TRADE
 
 
-def prevent_self_trade(
-    taker: Order, maker: Order, makers: BookSide, book: OrderBook, registry: OrderRegistry, journal: Journal
-) -> None:
+def prevent_self_trade(taker: Order, maker: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
     """The best maker is the taker's own: one of the two, or both, are canceled or reduced, the maker first. O(1)."""
     mode = taker.self_trade_prevention
     cancels_maker = mode in (CANCEL_OLDEST, CANCEL_BOTH)
@@ -44,9 +42,7 @@ def prevent_self_trade(
         cancels_maker = maker.leaves_quantity == decrement
         cancels_taker = taker.leaves_quantity == decrement
     if cancels_maker:
-        makers.remove(maker)
-        registry.close(maker, CANCELED)
-        journal.order_event(ORDER_CANCELED, book, maker, _SELF_TRADE, taker.order_id)
+        end_order(maker, CANCELED, _SELF_TRADE, book, registry, journal, taker.order_id)
     elif decrement > 0:
         assert maker.level is not None
         maker.keep_entered_terms()
@@ -54,15 +50,16 @@ def prevent_self_trade(
         maker.quantity -= decrement
         maker.renew_text()
         journal.order_event(ORDER_RESTATED, book, maker, _SELF_TRADE, taker.order_id)
+        end_others(maker, CANCELED, _SELF_TRADE, book, registry, journal, taker.order_id)
     if cancels_taker:
-        registry.close(taker, CANCELED)
-        journal.order_event(ORDER_CANCELED, book, taker, _SELF_TRADE, maker.order_id)
+        end_order(taker, CANCELED, _SELF_TRADE, book, registry, journal, maker.order_id)
     elif decrement > 0:
         taker.keep_entered_terms()
         taker.leaves_quantity -= decrement
         taker.quantity -= decrement
         taker.renew_text()
         journal.order_event(ORDER_RESTATED, book, taker, _SELF_TRADE, maker.order_id)
+        end_others(taker, CANCELED, _SELF_TRADE, book, registry, journal, maker.order_id)
 
 
 def available_to(taker: Order, level: PriceLevel, needed: int) -> tuple[int, bool]:

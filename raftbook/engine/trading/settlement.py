@@ -1,4 +1,4 @@
-"""Settlement: whether an order is paid for, what a market order that buys would cost, and what a trade moves.
+"""Settlement: whether an order is paid for, what a market order would trade for an amount, and what a trade moves.
 
 This is for instruments that have assets. An order holds money while it waits, in the book or among the stops
 (order.py). While an order arrives, nobody else can use what it needs, so it need not hold anything.
@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 from raftbook.engine.state.amounts import Refusal, decimal_text
 from raftbook.engine.state.listing import Fees, Settlement, fee_on
 from raftbook.engine.trading.limits import set_reach
-from raftbook.vocabulary.codes import BUY, NO_PREVENTION, NONE, SELL
-from raftbook.vocabulary.types import MOST_FEE, Reason
+from raftbook.vocabulary.codes import NO_PREVENTION, NONE, SELL
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -39,17 +39,33 @@ def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quant
     maker_fee = fee_on(cost, maker_fees.maker)
     if maker_fees.maker < 0:
         maker_fee = -min(fee_on(cost, -maker_fees.maker), taker_fee)
+    if settlement.pays_in_base(taker.side):
+        taker_fee = fee_on(traded, taker_fees.taker)
+    elif settlement.pays_in_base(maker.side):
+        maker_fee = fee_on(traded, maker_fees.maker)
     settlement.maker_fee, settlement.taker_fee = maker_fee, taker_fee
-    if taker.side == SELL:
-        traded, cost = -traded, -cost
-    taker.account.balance(settlement.base_asset).amount += traded
-    maker.account.balance(settlement.base_asset).amount -= traded
-    taker.account.balance(settlement.quote_asset).amount -= cost + taker_fee
-    maker.account.balance(settlement.quote_asset).amount += cost - maker_fee
-    settlement.fee_balance.amount += taker_fee + maker_fee
+    _move(settlement, taker, traded, cost, taker_fee)
+    _move(settlement, maker, traded, cost, maker_fee)
     maker.hold()
     if taker.level is not None:
         taker.hold()
+
+
+def _move(settlement: Settlement, order: Order, traded: i64, cost: i64, fee: i64) -> None:
+    """One side of a trade."""
+    base, quote = order.account.balance(settlement.base_asset), order.account.balance(settlement.quote_asset)
+    if order.side == SELL:
+        base.amount -= traded
+        quote.amount += cost
+    else:
+        base.amount += traded
+        quote.amount -= cost
+    if order.side == SELL or settlement.base_fee_balance is None:
+        quote.amount -= fee
+        settlement.fee_balance.amount += fee
+    else:
+        base.amount -= fee
+        settlement.base_fee_balance.amount += fee
 
 
 def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i64:
@@ -61,7 +77,7 @@ def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i6
 
 
 def refusal_without_funds(
-    settlement: Settlement, account: Account | None, side: i64, needed: i64, held: i64
+    settlement: Settlement, account: Account | None, side: i64, needed: i64, held: i64, what: str = "order"
 ) -> Refusal | None:
     """Why the account cannot enter an order that needs so much; NONE is more than anybody has.
 
@@ -73,24 +89,34 @@ def refusal_without_funds(
     asset, decimals = settlement.asset_of(side), settlement.base_decimals if side == SELL else settlement.quote_decimals
     amount = decimal_text(free, decimals)
     if needed == NONE:
-        detail = f"the order can cost more than the {amount} {asset} that is free"
+        detail = f"the {what} can cost more than the {amount} {asset} that is free"
     else:
         verb = "sells" if side == SELL else "can cost"
-        detail = f"the order {verb} {decimal_text(needed, decimals)} {asset}, but only {amount} is free"
+        detail = f"the {what} {verb} {decimal_text(needed, decimals)} {asset}, but only {amount} is free"
     return Refusal(Reason.INSUFFICIENT_FUNDS, detail)
+
+
+def refusal_of_list(
+    settlement: Settlement, account: Account | None, side: i64, needed: int, held: i64
+) -> Refusal | None:
+    """As `refusal_without_funds`. `needed` may be beyond 64 bits."""
+    return refusal_without_funds(settlement, account, side, NONE if needed > MAX_INTEGER else needed, held, "list")
 
 
 def at_market(
     settlement: Settlement, book: OrderBook, request: Request, wanted: int, fees: Fees, money: int
-) -> tuple[int, bool]:
-    """How much of the quantity `wanted` a market order would buy now for this money, and whether it lacks money.
+) -> tuple[int, Reason | None]:
+    """How much of the quantity `wanted` a market order would trade now for this money, and why not more.
+
+    The reason is `insufficient_funds` if the book has more. It is `no_liquidity` or `market_protection` if the rest of
+    the money is enough for another lot at the last price. A buyer's money pays the fee too, a seller's does not.
 
     It looks at all that the order would meet, but not at own orders, unless they may trade with each other.
 
     O(levels within reach), with own orders O(orders within reach); in either case no more than it needs.
     """
-    sellers, listing = book.asks, book.listing
-    limit_rank = set_reach(NONE, BUY, book)
+    side, listing = request.side, book.listing
+    limit_rank = set_reach(NONE, side, book)
     account, prevention = request.known_account, request.self_trade_prevention
     if prevention == NONE:
         prevention = listing.self_trade_prevention
@@ -98,29 +124,35 @@ def at_market(
     lot: int = listing.lot_size
     factor: int = settlement.quote_factor
     divisor: int = settlement.quote_divisor
-    rate: int = fees.taker
+    rate: int = 0
+    if side != SELL and not settlement.pays_in_base(side):
+        rate = fees.taker
     # The most that the trades may cost, so that the money pays the fee too.
     left = (MOST_FEE * (money + 1) - 1) // (MOST_FEE + rate)
-    bought: int = 0
-    for level in sellers.best_levels():
-        if level.rank > limit_rank or bought == wanted:
+    traded: int = 0
+    last_lot_cost: int = 0
+    reason = Reason.NO_LIQUIDITY
+    for level in book.opposite_of(side).best_levels():
+        if level.rank > limit_rank or traded == wanted:
+            reason = Reason.MARKET_PROTECTION
             break
         price: int = level.price
         lot_cost = price * lot * factor // divisor
         affordable = left // lot_cost * lot
         offered = level.quantity + level.hidden_quantity
         if is_mixed:
-            offered = _offered_by_others(level, account, min(affordable, wanted - bought))
+            offered = _offered_by_others(level, account, min(affordable, wanted - traded))
         if offered == 0:
             continue
         if not book.lowest_trade <= price <= book.highest_trade:
             break
-        taken = min(offered, wanted - bought)
+        taken = min(offered, wanted - traded)
         if taken > affordable:
-            return bought + affordable, True
-        bought += taken
+            return traded + affordable, Reason.INSUFFICIENT_FUNDS
+        traded += taken
         left -= taken // lot * lot_cost
-    return bought, False
+        last_lot_cost = lot_cost
+    return traded, reason if traded < wanted and left >= last_lot_cost else None
 
 
 def _offered_by_others(level: PriceLevel, account: Account | None, enough: int) -> int:

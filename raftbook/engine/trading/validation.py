@@ -5,12 +5,13 @@ the behavior, since the first that fails names the reason:
 
 1. shape: the fields go together (`invalid_order`);
 2. time: it has not expired already (`expired`); and the level that a peg names exists (`no_liquidity`);
-3. precision, tick, lot and 64 bits of each number, never rounded;
+3. precision, tick, lot and 64 bits of each number, never rounded; then what the order leaves to the exchange: its
+   quantity, or the price of a `stop` that buys;
 4. an iceberg's tip against its quantity;
 5. range: price times quantity, and all that would wait at the price, fit 64 bits (`out_of_range`);
 6. the instrument's own limits (limits.py);
-7. `post_only`: it would trade now;
-8. money: what it would hold is free (`insufficient_funds`).
+7. `post_only`: it would trade now; `if_reached`: it would be triggered now;
+8. money: what it would hold is free (`insufficient_funds`). list_commands.py checks this for the orders of a list.
 
 order_commands.py has the checks before these: repeated submission, lateness, symbol, trading status.
 """
@@ -20,29 +21,35 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.state.amounts import Refusal, decimal_text, product_fits
-from raftbook.engine.state.order import Terms
+from raftbook.engine.state.order import Terms, number_in, trigger_of
 from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
-from raftbook.engine.trading.limits import beyond_limits
+from raftbook.engine.trading.limits import beyond_limits, price_of_buying_stop
 from raftbook.engine.trading.settlement import ANY_QUANTITY, at_market, free_funds, refusal_without_funds
 from raftbook.vocabulary.codes import (
+    ABOVE,
     BUY,
     DAY,
     FOK,
     GTD,
     IOC,
     NONE,
+    OPEN,
+    REFUSE,
     SAME_SIDE,
     SELL,
+    STOP,
     TRADING,
-    UNTRIGGERED,
 )
-from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.events import SET_BY_ENGINE
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.types import (
+    BUYING_STOPS_LEVEL,
     DAY_NS,
+    HUNDRED_PERCENT,
     MAX_INTEGER,
     MOST_TIPS,
     ORDER_TYPES,
+    UNSPENT_AMOUNT_LEVEL,
     Number,
     OrderType,
     Reason,
@@ -66,7 +73,7 @@ _INVALID: Final = -3
 def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, time: i64) -> Terms | Refusal:
     """The terms of the new order. `time` is log time, ns. O(1)."""
     row = row_of(request.order_type)
-    misshapen = _shape_of_new_order(request, row, book.listing)
+    misshapen = _shape_of_new_order(request, row, book)
     if misshapen is not None:
         return misshapen
     if request.tail is None:
@@ -75,8 +82,13 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
         terms = _terms_with_tail(request, request.tail, book, time)
     if not isinstance(terms, Terms):
         return terms
-    if request.spend != NONE:
-        refusal = _set_quantity_for_spend(request, book, terms)
+    if request.quantity == NONE:
+        refusal = _set_quantity(request, book, terms)
+        if refusal is not None:
+            return refusal
+    if request.order_type == STOP and request.side == BUY and book.listing.settlement is not None:
+        terms.keep_as_entered()
+        refusal = _set_price_of_stop(terms, request.tail, book)
         if refusal is not None:
             return refusal
     price, quantity = terms.price, terms.quantity
@@ -84,7 +96,7 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
         refusal = _tip_too_small(terms.display_quantity, quantity, named=True)
         if refusal is not None:
             return refusal
-    meets_book_at_price = row.has_price and not row.is_stop
+    meets_book_at_price = row.has_price and not (row.is_stop or request.is_exit)
     could_wait = book.phase != TRADING or row.is_stop or (row.has_price and request.time_in_force not in (IOC, FOK))
     if price != NONE:
         # The notional of an order without a price is checked as it trades, and the level of a stop when it rests.
@@ -96,13 +108,16 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
                 return _LEVEL_FULL
     if book.listing.is_limited:
         refusal = beyond_limits(book, price, quantity, book.phase == TRADING and meets_book_at_price)
-        if refusal is None and could_wait and registry.has_too_many_open(request.account, book.symbol):
-            refusal = _TOO_MANY_OPEN
+        if refusal is None and (could_wait or request.place != NONE):
+            is_full = registry.has_too_many_open(request.account, book.symbol, max(0, request.place))
+            refusal = _TOO_MANY_OPEN if is_full else None
         if refusal is not None:
             return refusal
-    if request.post_only and price != NONE and book.opposite_of(request.side).reaches(price):
+    if request.post_only and meets_book_at_price and book.opposite_of(request.side).reaches(price):
         return _WOULD_TRADE
-    if book.listing.settlement is not None:
+    if request.tail is not None and _would_trigger(request, terms, book):
+        return _WOULD_TRIGGER
+    if book.listing.settlement is not None and request.place == NONE:
         refusal = _lack_of_funds(request, book, terms, book.listing.settlement)
         if refusal is not None:
             return refusal
@@ -141,8 +156,6 @@ def _terms_of_request(request: Request, listing: Listing, time: i64) -> Terms | 
 def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
     """As `_terms_of_request`, with the rules of the fields in the tail. O(`peg_offset`)."""
     peg, offset = tail.fields.get("peg"), tail.fields.get("peg_offset")
-    if peg is None and offset is not None:
-        return _invalid("peg_offset needs a peg")
     terms = _terms_of_request(request, book.listing, time)
     if peg is None or (not isinstance(terms, Terms) and terms.reason is Reason.EXPIRED):
         return terms
@@ -158,23 +171,55 @@ def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -
     return terms
 
 
-def _set_quantity_for_spend(request: Request, book: OrderBook, terms: Terms) -> Refusal | None:
-    """The largest quantity that the order can buy for `spend`. O(levels that it would trade with)."""
+def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | None:
+    """Of an exit, or the largest that the order can trade for its amount. O(levels that it would trade with)."""
+    if request.is_exit:
+        terms.keep_as_entered()
+        terms.quantity = request.implied_quantity
+        return _NO_LOT_FOR_EXIT if terms.quantity == 0 else None
     settlement = book.listing.settlement
-    assert settlement is not None, "an instrument without assets has no `spend`"
-    spend = _units(request.spend, request.spend_decimals, settlement.quote_decimals, 1)
-    if spend == _INVALID:
-        return _spend_refusal(request, settlement)
-    fees = settlement.fees_of(request.account)
-    quantity, is_short = at_market(settlement, book, request, ANY_QUANTITY, fees, spend)
+    assert settlement is not None, "an instrument without assets has no orders for an amount"
+    buys = request.side == BUY
+    name = "spend" if buys else "proceeds"
+    amount: int | None = getattr(request.command(), name).to_units(settlement.quote_decimals)
+    if amount is None:
+        return Refusal(Reason.QUANTITY_TOO_PRECISE, f"{name} may have at most {settlement.quote_decimals} decimals")
+    if amount > MAX_INTEGER or (buys and request.spend_decimals == BEYOND_64_BITS):
+        return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
+    quantity, reason = at_market(settlement, book, request, ANY_QUANTITY, settlement.fees_of(request.account), amount)
+    is_used_up = reason is Reason.INSUFFICIENT_FUNDS
     if quantity > MAX_INTEGER:
-        return Refusal(Reason.OUT_OF_RANGE, "the quantity would not fit 64 bits; spend less")
+        return Refusal(Reason.OUT_OF_RANGE, f"the quantity would not fit 64 bits; {'spend' if buys else 'sell'} less")
     if quantity == 0:
-        return _ONE_LOT_COSTS_MORE if is_short else _NOBODY_SELLS
+        if is_used_up:
+            return _ONE_LOT_COSTS_MORE if buys else _ONE_LOT_BRINGS_MORE
+        return _NOBODY_SELLS if buys else _NOBODY_BUYS
+    if buys:
+        terms.quantity = quantity
+        terms.spend = amount
+    entered = terms.keep_as_entered()
     terms.quantity = quantity
-    terms.spend = spend
-    terms.keep_as_entered()
+    if not is_used_up and request.feature_level >= UNSPENT_AMOUNT_LEVEL:
+        entered.cut_short = reason
     return None
+
+
+def _set_price_of_stop(terms: Terms, tail: Tail | None, book: OrderBook) -> Refusal | None:
+    """Of a `stop` that buys with money."""
+    price = price_of_buying_stop(book, terms.stop_price, NONE if tail is None else tail.trailing_percent)
+    if price > MAX_INTEGER:
+        return Refusal(Reason.OUT_OF_RANGE, "the most that this stop may pay does not fit 64 bits")
+    terms.price = price
+    return None
+
+
+def _would_trigger(request: Request, terms: Terms, book: OrderBook) -> bool:
+    """Whether the stop asks to be refused, and its condition holds."""
+    if number_in(request.tail, "if_reached") != REFUSE or book.last_trade == NONE:
+        return False
+    if trigger_of(request.order_type, request.side, request.tail) == ABOVE:
+        return book.last_trade >= terms.stop_price
+    return book.last_trade <= terms.stop_price
 
 
 def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: Settlement) -> Refusal | None:
@@ -186,8 +231,8 @@ def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: 
     if terms.spend != NONE:
         return refusal_without_funds(settlement, account, side, terms.spend, 0)
     free = free_funds(settlement, account, side)
-    _, is_short = at_market(settlement, book, request, terms.quantity, fees, free)
-    return refusal_without_funds(settlement, account, side, NONE, 0) if is_short else None
+    _, reason = at_market(settlement, book, request, terms.quantity, fees, free)
+    return refusal_without_funds(settlement, account, side, NONE, 0) if reason is Reason.INSUFFICIENT_FUNDS else None
 
 
 def _end_of_day(time: i64) -> i64:
@@ -220,29 +265,37 @@ def judge_replace(request: Request, order: Order, book: OrderBook, time: i64) ->
     if terms.quantity <= order.filled_quantity:
         return terms
     refusal = None
+    if changed.stop_price != NONE and order.order_type == STOP and order.price != NONE:
+        refusal = _set_price_of_stop(terms, order.tail, book)
+    refusal = refusal or refusal_of_change(order, terms, book, names_tip=request.display_quantity != NONE)
+    return terms if refusal is None else refusal
+
+
+def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip: bool) -> Refusal | None:
+    """Why the order cannot get these terms, whose numbers are valid. The funds of a list are not checked."""
+    refusal = None
     if terms.display_quantity != NONE:
-        refusal = _tip_too_small(terms.display_quantity, terms.quantity, named=request.display_quantity != NONE)
+        refusal = _tip_too_small(terms.display_quantity, terms.quantity, named=names_tip)
     if refusal is None and terms.price != NONE:
         refusal = _range_refusal_of_replace(terms, order, book)
-    is_trading = book.phase == TRADING
+    meets_book = book.phase == TRADING and order.status == OPEN
     if refusal is None and book.listing.is_limited:
-        banded = is_trading and order.status != UNTRIGGERED and terms.price != order.price
-        refusal = beyond_limits(book, terms.price, terms.quantity, banded)
-    if refusal is None and order.post_only and is_trading and terms.price != NONE:
+        refusal = beyond_limits(book, terms.price, terms.quantity, meets_book and terms.price != order.price)
+    if refusal is None and order.post_only and meets_book and terms.price != NONE:
         refusal = _WOULD_TRADE if book.opposite_of(order.side).reaches(terms.price) else None
     settlement = book.listing.settlement
-    if refusal is None and settlement is not None:
+    if refusal is None and settlement is not None and order.order_list is None:
         fees = settlement.fees_of(order.account.name)
         needed = settlement.needed(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
         refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
-    return terms if refusal is None else refusal
+    return refusal
 
 
 def _range_refusal_of_replace(terms: Terms, order: Order, book: OrderBook) -> Refusal | None:
     leaves = terms.quantity - order.filled_quantity
     if not product_fits(terms.price, leaves, order.notional):
         return _NOTIONAL_TOO_LARGE
-    if order.status == UNTRIGGERED:
+    if order.status != OPEN:
         return None
     level = book.side_of(order.side).level_at(terms.price)
     if level is not None:
@@ -325,16 +378,6 @@ def _quantity_refusal(name: str, request: Request, listing: Listing) -> Refusal:
     return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
 
 
-def _spend_refusal(request: Request, settlement: Settlement) -> Refusal:
-    command = request.command()
-    assert isinstance(command, NewOrder)
-    assert command.spend is not None
-    if command.spend.to_units(settlement.quote_decimals) is None:
-        detail = f"spend may have at most {settlement.quote_decimals} decimals"
-        return Refusal(Reason.QUANTITY_TOO_PRECISE, detail)
-    return Refusal(Reason.OUT_OF_RANGE, "spend does not fit 64 bits")
-
-
 # --- Shapes ----------------------------------------------------------------------------------------------------------
 
 
@@ -359,11 +402,17 @@ _WOULD_TRADE: Final = Refusal(
 )
 
 
+_WOULD_TRIGGER: Final = Refusal(
+    Reason.WOULD_TRIGGER, "the last trade has reached stop_price already; enter another one, or drop if_reached"
+)
 _NOBODY_SELLS: Final = Refusal(Reason.NO_LIQUIDITY, "there is no order to buy from")
+_NOBODY_BUYS: Final = Refusal(Reason.NO_LIQUIDITY, "there is no order to sell to")
 _NO_LEVEL_TO_PEG: Final = Refusal(
     Reason.NO_LIQUIDITY, "the book has no such price level to peg to; lower peg_offset, or enter a price without peg"
 )
 _ONE_LOT_COSTS_MORE: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "one lot costs more than spend")
+_ONE_LOT_BRINGS_MORE: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "one lot brings more than proceeds")
+_NO_LOT_FOR_EXIT: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "after its fee, the entry brings less than one lot")
 
 
 def _label(order_type: int) -> str:
@@ -372,25 +421,25 @@ def _label(order_type: int) -> str:
 
 def _not_allowed(tail: Tail, row: OrderTypeRow) -> Refusal | None:
     for name in tail.fields:
-        if name not in row.fields:
+        if name not in row.fields and name not in SET_BY_ENGINE:
             types = [order_type.label for order_type, other in ORDER_TYPES.items() if name in other.fields]
             return _invalid(f"only a {alternatives(types)} order has a {name}")
     return None
 
 
-def _shape_of_new_order(request: Request, row: OrderTypeRow, listing: Listing) -> Refusal | None:
+def _shape_of_new_order(request: Request, row: OrderTypeRow, book: OrderBook) -> Refusal | None:
     """The words of these refusals and their sequence are part of the digest."""
     order_type, time_in_force = request.order_type, request.time_in_force
     if request.spend != NONE:
-        if listing.settlement is None or "spend" not in row.fields or request.side == SELL:
+        if book.listing.settlement is None or "spend" not in row.fields or request.side == SELL:
             return _invalid("spend needs a market order that buys, in an instrument with assets")
         if request.spend <= 0:
             return _invalid("spend must be above zero")
-    elif request.quantity <= 0:
+    elif request.quantity <= 0 and not (request.quantity == NONE and (request.is_exit or has(request, "proceeds"))):
         return _invalid("quantity must be above zero")
     if row.has_price:
         if request.price == NONE:
-            if not is_pegged(request):
+            if not has(request, "peg"):
                 return _invalid(f"a {_label(order_type)} order needs a price")
         elif request.price <= 0:
             return _invalid("price must be above zero")
@@ -400,14 +449,10 @@ def _shape_of_new_order(request: Request, row: OrderTypeRow, listing: Listing) -
     if not row.is_stop:
         if request.stop_price != NONE:
             return _invalid("only a stop or stop_limit order has a stop_price")
-    elif request.stop_price == NONE:
-        return _invalid(f"a {_label(order_type)} order needs a stop_price")
-    elif request.stop_price <= 0:
-        return _invalid("stop_price must be above zero")
-    elif not row.has_price and request.side == BUY and listing.settlement is not None:
-        return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
-    elif time_in_force == FOK:
-        return _invalid("a stop cannot be fok; enter it as ioc, which trades what it can when it is elected")
+    else:
+        refusal = _shape_of_stop(request, row, book)
+        if refusal is not None:
+            return refusal
     if request.post_only and not (may_rest and "post_only" in row.fields):
         return _invalid("post_only needs a limit order that may rest: time_in_force gtc, day or gtd")
     if request.display_quantity != NONE:
@@ -417,11 +462,43 @@ def _shape_of_new_order(request: Request, row: OrderTypeRow, listing: Listing) -
             return _invalid("display_quantity must be above zero")
     if (request.expire_time != NONE) is not (time_in_force == GTD):
         return _invalid("expire_time goes with time_in_force gtd, and gtd needs one")
-    return None if request.tail is None else _not_allowed(request.tail, row)
+    return None if request.tail is None else _shape_of_tail(request, request.tail, row, book.listing)
 
 
-def is_pegged(request: Request) -> bool:
-    return request.tail is not None and "peg" in request.tail.fields
+def _shape_of_stop(request: Request, row: OrderTypeRow, book: OrderBook) -> Refusal | None:
+    if request.stop_price == NONE:
+        if not has(request, "trailing_percent"):
+            return _invalid(f"a {_label(request.order_type)} order needs a stop_price")
+        if has(request, "if_reached"):
+            return _invalid("if_reached needs a stop_price")
+    elif request.stop_price <= 0:
+        return _invalid("stop_price must be above zero")
+    if not row.has_price and request.side == BUY and book.listing.settlement is not None:
+        if request.feature_level < BUYING_STOPS_LEVEL:
+            return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
+        if request.stop_price == NONE and book.last_trade == NONE:
+            return _invalid("before the first trade, nobody knows what this stop would cost; give it a stop_price")
+    if request.time_in_force == FOK:
+        return _invalid("a stop cannot be fok; enter it as ioc, which trades what it can when it is elected")
+    return None
+
+
+def _shape_of_tail(request: Request, tail: Tail, row: OrderTypeRow, listing: Listing) -> Refusal | None:
+    refusal = _not_allowed(tail, row)
+    if refusal is not None:
+        return refusal
+    if "proceeds" in tail.fields and (listing.settlement is None or request.side == BUY):
+        return _invalid("proceeds needs a market order that sells, in an instrument with assets")
+    if tail.trailing_percent != NONE and not 0 < tail.trailing_percent < HUNDRED_PERCENT:
+        return _invalid("trailing_percent must be from 0.01 to 99.99, with at most 2 decimals")
+    if "peg_offset" in tail.fields and "peg" not in tail.fields:
+        return _invalid("peg_offset needs a peg")
+    return None
+
+
+def has(request: Request, field: str) -> bool:
+    """Whether this field of the tail is set."""
+    return request.tail is not None and field in request.tail.fields
 
 
 def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
@@ -430,19 +507,21 @@ def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
     if price == NONE and quantity == NONE and stop_price == NONE and tip == NONE and expire_time == NONE:
         return _invalid("name what shall change: price, quantity, stop_price, display_quantity or expire_time")
     if price != NONE:
-        if order.price == NONE:
+        if not row_of(order.order_type).has_price:
             return _invalid(f"a {_label(order.order_type)} order has no price")
         if price <= 0:
             return _invalid("price must be above zero")
     if quantity == BELOW_ZERO:
         return _invalid("quantity must not be negative; zero cancels the order")
     if stop_price != NONE:
-        if order.status != UNTRIGGERED:
+        if order.status == OPEN or not row_of(order.order_type).is_stop:
             return _invalid("only a stop that has not been triggered has a stop_price to change")
+        if order.stop_price == NONE:
+            return _invalid("a replace cannot add a stop_price; cancel the order, and enter a new one")
         if stop_price <= 0:
             return _invalid("stop_price must be above zero")
     if tip != NONE:
-        if order.price == NONE or order.time_in_force in (IOC, FOK):
+        if not row_of(order.order_type).has_price or order.time_in_force in (IOC, FOK):
             return _invalid("display_quantity needs an order with a price that may rest: time_in_force gtc, day or gtd")
         if tip == BELOW_ZERO:
             return _invalid("display_quantity must not be negative; zero shows the whole order")

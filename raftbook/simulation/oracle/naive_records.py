@@ -145,7 +145,7 @@ class NaiveOrder:
     def state(self) -> OrderState:
         """What nothing changes is as in the command."""
         names = OrderState.__struct_fields__
-        return OrderState(*(getattr(self if hasattr(self, name) else self.command, name) for name in names))
+        return OrderState(*(getattr(self if hasattr(self, name) else self.command, name, None) for name in names))
 
 
 @dataclass(slots=True, eq=False)

@@ -1,0 +1,238 @@
+"""What becomes of a `new_list`: recognize, judge, carry out. Its orders are accepted together, or not at all.
+
+A list is recognized and checked like an order (order_commands.py), up to its symbol. Then come its shape, each of its
+orders, and the funds of the whole list. trading/endings.py and trading/triggers.py say how it runs.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from librt.strings import BytesWriter
+
+from raftbook.engine.order_commands import (
+    ID_IN_USE,
+    is_refused_again,
+    judge_order,
+    order_of_same_generation,
+    refuse,
+    register,
+)
+from raftbook.engine.state.amounts import Refusal
+from raftbook.engine.state.listing import Leg
+from raftbook.engine.state.order import Order, OrderList, Terms, tail_with
+from raftbook.engine.trading.settlement import at_market, free_funds, refusal_of_list, refusal_without_funds
+from raftbook.engine.trading.triggers import run_due_orders, start
+from raftbook.engine.trading.validation import repeats
+from raftbook.vocabulary.codes import BUY, INACTIVE, LIST_REJECTED, NONE, ORDER_ACCEPTED, SELL
+from raftbook.vocabulary.commands import NO_QUANTITY
+from raftbook.vocabulary.event_bytes import write_array_head
+from raftbook.vocabulary.types import ListType, OrderType, Reason, TimeInForce, row_of
+
+if TYPE_CHECKING:
+    from raftbook.engine.state.listing import Settlement
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.state import State
+    from raftbook.vocabulary.commands import NewList, NewOrder
+
+_SHAPES: Final = {
+    ListType.OCO: (2, "an oco list has two orders: a pair"),
+    ListType.OTO: (2, "an oto list has two orders: an entry and an exit"),
+    ListType.OTOCO: (3, "an otoco list has three orders: an entry and a pair of exits"),
+}
+_UNEQUAL_PAIR: Final = "the two orders of a pair must have the same side and quantity"
+
+
+def new_list(state: State, command: NewList) -> bytes:
+    """Returns the array of its orders as they stand afterwards. It costs what they cost alone."""
+    requests = requests_of(state, command)
+    known = [order_of_same_generation(state, request) for request in requests]
+    if any(order is not None for order in known):
+        return _array_of(_repeated_list(state, command, requests, known))
+    if is_refused_again(state, LIST_REJECTED, requests[0]):
+        return _array_of([])
+    for request in requests:
+        if isinstance(request.known_order, Order):
+            refuse(state, LIST_REJECTED, _of_order(request, ID_IN_USE), requests[0], request.known_order)
+            return _array_of([])
+    refusal = judge_list(state, command, requests)
+    if refusal is not None:
+        refuse(state, LIST_REJECTED, refusal, requests[0], None)
+        return _array_of([])
+    return _array_of(_accept(state, command, requests))
+
+
+def requests_of(state: State, command: NewList) -> list[Request]:
+    requests = [state.request.of_order(order) for order in command.orders]
+    for place, request in enumerate(requests):
+        request.place = place
+        request.is_exit = place > 0 and command.list_type != ListType.OCO
+        request.not_after = NONE if command.not_after is None else command.not_after
+    return requests
+
+
+def _array_of(orders: list[Order]) -> bytes:
+    out = BytesWriter()
+    write_array_head(out, len(orders))
+    for order in orders:
+        order.write(out)
+    return out.getvalue()
+
+
+def _of_order(request: Request, refusal: Refusal) -> Refusal:
+    """The refusal, with the order at fault in its detail."""
+    name = f"order {request.place + 1} ({request.client_order_id.decode()})"
+    return Refusal(refusal.reason, name if refusal.detail is None else f"{name}: {refusal.detail}")
+
+
+def _repeated_list(state: State, command: NewList, requests: list[Request], known: list[Order | None]) -> list[Order]:
+    """The account has used one of the client order ids. Returns the known orders if this is a copy of their list."""
+    places = [place for place, order in enumerate(known) if order is not None]
+    orders = [order for order in known if order is not None]
+    list_id = orders[0].order_id - places[0]
+    is_copy = len(requests) == _SHAPES[command.list_type][0]
+    for place, order in enumerate(known):
+        if order is None:
+            is_copy = is_copy and list_id + place not in state.registry.orders  # The exchange has forgotten it.
+        else:
+            fields = {} if order.tail is None else order.tail.fields
+            found = (
+                order.order_id - place,
+                fields.get("list_id"),
+                fields.get("client_list_id"),
+                fields.get("list_type"),
+            )
+            wanted = (list_id, list_id, command.client_list_id, command.list_type)
+            is_copy = is_copy and found == wanted and repeats(requests[place], order)
+    if not is_copy:
+        reason, detail = _of_order(requests[places[0]], Refusal(ID_IN_USE.reason, _OTHER_LIST))
+        state.journal.refused(LIST_REJECTED, state.request, reason, detail, requests[0].book, orders[0])
+        return []
+    for order in orders:
+        state.journal.repeated(order)
+    return orders
+
+
+_OTHER_LIST: Final = (
+    "the account has used this client order id, but not for this list; use ids of its own for each list"
+)
+
+
+def judge_list(state: State, command: NewList, requests: list[Request]) -> Refusal | None:
+    """All checks from step 2 on. If they pass, each request has its terms."""
+    book = requests[0].book
+    if state.is_late(command.not_after):
+        return Refusal(Reason.SUBMISSION_EXPIRED, None)
+    if state.is_blocked(command.account):
+        return Refusal(Reason.ACCOUNT_BLOCKED, None)
+    if book is None:
+        return Refusal(Reason.UNKNOWN_SYMBOL, None)
+    settlement = book.listing.settlement
+    fault = _fault_of_shape(command, is_backed=settlement is not None)
+    if fault is not None:
+        return Refusal(Reason.INVALID_ORDER, fault)
+    for request in requests:
+        if request.is_exit:
+            request.implied_quantity = _quantity_of_exits(requests[0], book)
+        terms = judge_order(state, request)
+        if not isinstance(terms, Terms):
+            return _of_order(request, terms)
+    if command.list_type != ListType.OTO and requests[-2].terms.quantity != requests[-1].terms.quantity:
+        return Refusal(Reason.INVALID_ORDER, _UNEQUAL_PAIR)
+    return None if settlement is None else _lack_of_funds(requests, book, settlement)
+
+
+def _fault_of_shape(command: NewList, *, is_backed: bool) -> str | None:
+    orders = command.orders
+    count, shape = _SHAPES[command.list_type]
+    if len(orders) != count:
+        return shape
+    if len(dict.fromkeys([order.client_order_id for order in orders])) != count:
+        return "each order of a list needs a client order id of its own"
+    for place, order in enumerate(orders):
+        is_exit = place > 0 and command.list_type != ListType.OCO
+        fault = _fault_of_exit(order, is_backed=is_backed) if is_exit else None
+        if not is_exit and order.quantity == NO_QUANTITY and order.spend is None and order.proceeds is None:
+            fault = "only an exit may leave out its quantity"
+        if fault is not None:
+            return f"order {place + 1} ({order.client_order_id}): {fault}"
+    return None if command.list_type == ListType.OTO else _fault_of_pair(orders[-2], orders[-1])
+
+
+def _fault_of_exit(order: NewOrder, *, is_backed: bool) -> str | None:
+    for name in ("peg", "spend", "proceeds", "if_reached"):
+        if getattr(order, name) is not None:
+            return f"an exit cannot have {name}"
+    if order.time_in_force == TimeInForce.FOK:
+        return "an exit cannot be fok"
+    if is_backed and order.order_type == OrderType.MARKET and order.side == BUY:
+        return "an exit that buys needs a price, so that its money can be held; make it a limit order or a stop"
+    return None
+
+
+def _fault_of_pair(one: NewOrder, other: NewOrder) -> str | None:
+    have_quantities = NO_QUANTITY not in (one.quantity, other.quantity)
+    if one.side != other.side or (
+        have_quantities and one.quantity.in_lowest_terms() != other.quantity.in_lowest_terms()
+    ):
+        return _UNEQUAL_PAIR
+    has_stop = row_of(int(one.order_type)).is_stop or row_of(int(other.order_type)).is_stop
+    if not has_stop or OrderType.MARKET in (one.order_type, other.order_type):
+        return "one order of a pair must be a stop, and the other a stop or a limit order"
+    return None
+
+
+def _leg(request: Request, settlement: Settlement) -> Leg:
+    return Leg(request.side, request.terms.price, request.terms.quantity, settlement.fees_of(request.account))
+
+
+def _quantity_of_exits(entry: Request, book: OrderBook) -> int:
+    settlement = book.listing.settlement
+    if settlement is None:
+        return entry.terms.quantity
+    lot: int = book.listing.lot_size
+    return settlement.sure_quantity(_leg(entry, settlement)) // lot * lot
+
+
+def _lack_of_funds(requests: list[Request], book: OrderBook, settlement: Settlement) -> Refusal | None:
+    first = requests[0]
+    account = first.known_account
+    legs = [_leg(request, settlement) for request in requests]
+    entry = legs.pop(0) if requests[1].is_exit else None
+    quote = settlement.needed_by_list(BUY, entry, legs)
+    spend: int = first.terms.spend
+    refusal = refusal_of_list(settlement, account, SELL, settlement.needed_by_list(SELL, entry, legs), 0)
+    refusal = refusal or refusal_of_list(settlement, account, BUY, quote + max(0, spend), 0)
+    if refusal is None and entry is not None and entry.side == BUY and entry.price == NONE and spend == NONE:
+        free: int = free_funds(settlement, account, BUY)
+        _, reason = at_market(settlement, book, first, entry.leaves, entry.fees, free - quote)
+        if reason is Reason.INSUFFICIENT_FUNDS:
+            return refusal_without_funds(settlement, account, BUY, NONE, 0, "list")
+    return refusal
+
+
+def _accept(state: State, command: NewList, requests: list[Request]) -> list[Order]:
+    book, registry, journal = requests[0].book, state.registry, state.journal
+    assert book is not None, "no list of an unknown symbol is accepted"
+    names: dict[str, object] = {
+        "list_id": registry.last_order_id + 1,
+        "client_list_id": command.client_list_id,
+        "list_type": command.list_type,
+    }
+    orders: list[Order] = []
+    for request in requests:
+        request.tail = tail_with(request.tail, names)
+        order = register(state, request, book, request.terms)
+        if request.is_exit:
+            order.status = INACTIVE
+            book.inactive[order.order_id] = order
+        journal.order_event(ORDER_ACCEPTED, book, order, None, NONE)
+        orders.append(order)
+    order_list = OrderList(orders[0])
+    for order in orders:
+        order_list.add(order)
+    order_list.hold()
+    start(orders, book, registry, journal)
+    run_due_orders(book, registry, journal)
+    return orders

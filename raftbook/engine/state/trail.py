@@ -1,0 +1,139 @@
+"""The stops of one side that trail. A new best price moves all of them, and touches none.
+
+Stops with the same best price form a group. A better last trade merges the groups that it passes, the smaller ones into
+the largest. So a trade that moves nothing costs O(1), and one that does costs O(log groups) for each group that goes.
+
+Prices have a sign here: they are negative for buys. So on both sides the best price is the highest, and a stop is
+triggered when the last trade falls to its limit.
+"""
+
+from __future__ import annotations
+
+from heapq import heapify, heappop, heappush
+from typing import TYPE_CHECKING, final
+
+from sortedcontainers import SortedDict, SortedList
+
+from raftbook.engine.state.order import PriceLevel
+from raftbook.vocabulary.codes import NONE, SELL
+from raftbook.vocabulary.execution import ChangeRecorder
+from raftbook.vocabulary.types import HUNDRED_PERCENT
+
+if TYPE_CHECKING:
+    from raftbook.engine.state.order import Order
+
+
+def _percent(stop: Order) -> int:
+    assert stop.tail is not None, "a stop that trails has a percentage"
+    return stop.tail.trailing_percent
+
+
+@final
+class _Group:
+    """`nearest` is a heap of (percentage, arrival). It may have stops that have left, but not at its top."""
+
+    __slots__ = ("best", "limit", "nearest", "stops")
+
+    def __init__(self, best: int) -> None:
+        self.best = best
+        self.limit = 0
+        """That of its nearest stop."""
+        self.stops: dict[int, Order] = {}
+        """By arrival."""
+        self.nearest: list[tuple[int, int]] = []
+
+
+@final
+class Trail:
+    """`queue` has all its stops. They hold their money there, like all orders that wait."""
+
+    __slots__ = ("_by_best", "_group_of", "_highest_limit", "_limits", "_lowest_best", "_sign", "_tick_size", "queue")
+
+    def __init__(self, side: int, tick_size: int) -> None:
+        self.queue = PriceLevel(NONE, NONE, ChangeRecorder(is_on=False))
+        self._sign = 1 if side == SELL else -1
+        self._tick_size = tick_size
+        self._group_of: dict[int, _Group] = {}
+        """By order id."""
+        self._by_best = SortedDict()
+        self._limits = SortedList()
+        """(limit, best) of each group."""
+        self._lowest_best = 0
+        self._highest_limit = 0
+
+    def best_price(self, stop: Order) -> int:
+        return self._group_of[stop.order_id].best * self._sign
+
+    def trigger_price(self, stop: Order) -> int:
+        """No trade reaches it if it is 0, or beyond 64 bits."""
+        return self._limit(self._group_of[stop.order_id].best, _percent(stop)) * self._sign
+
+    def add(self, stop: Order, best_price: int) -> None:
+        """O(log stops)."""
+        best = best_price * self._sign
+        group: _Group | None = self._by_best.get(best)
+        if group is None:
+            group = _Group(best)
+        else:
+            self._take_out(group)
+        self._join(group, stop)
+        self._put_in(group)
+        self.queue.append(stop)
+
+    def remove(self, stop: Order) -> None:
+        """O(log stops), amortized."""
+        self.queue.remove(stop)
+        group = self._group_of.pop(stop.order_id)
+        self._take_out(group)
+        del group.stops[stop.arrival]
+        if len(group.nearest) > 2 * len(group.stops):
+            group.nearest = [(_percent(other), arrival) for arrival, other in group.stops.items()]
+            heapify(group.nearest)
+        while group.nearest and group.nearest[0][1] not in group.stops:
+            heappop(group.nearest)
+        self._put_in(group)
+
+    def follow(self, last_price: int) -> None:
+        """Make the last trade the best price of all stops that have a worse one."""
+        last = last_price * self._sign
+        if not self._group_of or last <= self._lowest_best:
+            return
+        passed: list[_Group] = [self._by_best[best] for best in self._by_best.irange(maximum=last)]
+        merged = max(passed, key=lambda group: len(group.stops))
+        for group in passed:
+            self._take_out(group)
+            if group is not merged:
+                for stop in group.stops.values():
+                    self._join(merged, stop)
+        merged.best = last
+        self._put_in(merged)
+
+    def reached(self, last_price: int) -> Order | None:
+        """One of the stops that this last trade triggers. O(1) if there is none."""
+        if not self._group_of or last_price * self._sign > self._highest_limit:
+            return None
+        group: _Group = self._by_best[self._limits[-1][1]]
+        return group.stops[group.nearest[0][1]]
+
+    def _limit(self, best: int, percent: int) -> int:
+        return best * (HUNDRED_PERCENT - self._sign * percent) // (HUNDRED_PERCENT * self._tick_size) * self._tick_size
+
+    def _join(self, group: _Group, stop: Order) -> None:
+        arrival: int = stop.arrival
+        group.stops[arrival] = stop
+        heappush(group.nearest, (_percent(stop), arrival))
+        self._group_of[stop.order_id] = group
+
+    def _take_out(self, group: _Group) -> None:
+        """Call this before a group changes, and `_put_in` afterwards."""
+        del self._by_best[group.best]
+        self._limits.remove((group.limit, group.best))
+
+    def _put_in(self, group: _Group) -> None:
+        if group.stops:
+            group.limit = self._limit(group.best, group.nearest[0][0])
+            self._by_best[group.best] = group
+            self._limits.add((group.limit, group.best))
+        if self._limits:
+            self._lowest_best = self._by_best.peekitem(0)[0]
+            self._highest_limit = self._limits[-1][0]
