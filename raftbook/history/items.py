@@ -10,10 +10,16 @@ the number of their kind.
 | OrderFilled | an order ended with the trade before this item |
 | `transferred` | money came, left or moved |
 | `[ACCEPTED, nil, order id, log index, time]` | from this id on, orders were accepted by this entry |
+| `order_replaced`, `order_triggered` | an order changed |
+| PreventedMatch | two orders of one account met; it stands before the end of either |
+
+The last two rows are the *changes*. They are kept from CHANGES_LEVEL on, so that all nodes have the same items.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from itertools import groupby
 from typing import Final, NamedTuple
 
 import msgspec
@@ -21,9 +27,13 @@ from msgspec import Struct
 
 from raftbook.vocabulary.codes import TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
-from raftbook.vocabulary.events import TransferEvent
+from raftbook.vocabulary.events import Event, OrderEvent, TransferEvent
+from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 
 ACCEPTED: Final = 126
+PREVENTED: Final = 125
+CHANGES_LEVEL: Final = 4
+"""A feature level."""
 
 
 class Head(Struct, array_like=True, gc=False):
@@ -76,6 +86,31 @@ class End(Head, array_like=True, gc=False):
     order: OrderTerms
 
 
+class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
+    """Self-trade prevention has taken these quantities from two orders. It begins like a Head.
+
+    Each match ends at least one order. `ended_order_id` is the first of them, so it identifies the match. `price` is
+    the maker's. It is None if the maker has lost nothing, since no event shows the maker then.
+    """
+
+    kind: int
+    symbol: str
+    sequence: int
+    log_index: int
+    timestamp: int
+    ended_order_id: int
+    taker_order_id: int
+    maker_order_id: int
+    mode: SelfTradePrevention
+    price: int | None
+    taker_quantity: int
+    maker_quantity: int
+
+    def quantity_of(self, order_id: int) -> int:
+        """What one of its two orders has lost."""
+        return self.taker_quantity if order_id == self.taker_order_id else self.maker_quantity
+
+
 class _Transferred(Struct, array_like=True, gc=False):
     kind: int
     log_index: int
@@ -92,6 +127,8 @@ ended_order_of: Final = msgspec.msgpack.Decoder(EndedOrder).decode
 decode_end: Final = msgspec.msgpack.Decoder(End).decode
 decode_end_id: Final = msgspec.msgpack.Decoder(_EndId).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
+decode_order_event: Final = msgspec.msgpack.Decoder(OrderEvent).decode
+decode_match: Final = msgspec.msgpack.Decoder(PreventedMatch).decode
 
 
 class Place(NamedTuple):
@@ -106,3 +143,47 @@ def place_of(item: bytes) -> Place:
 
 def trade_id_of(trade: bytes) -> int:
     return decode_trade(trade).trade_id
+
+
+def prevented_matches(events: Iterable[Event]) -> list[PreventedMatch]:
+    """The matches that self-trade prevention stopped, in the events of whole commands. O(events)."""
+    arrivals: dict[int, OrderEvent] = {}
+    losses: list[tuple[OrderEvent, int, OrderEvent]] = []
+    for event in events:
+        if not isinstance(event, OrderEvent) or event.duplicate:
+            continue
+        own_id, other_id = event.order.order_id, event.prevented_by_order_id
+        if event.kind not in (EventKind.ORDER_CANCELED, EventKind.ORDER_RESTATED):
+            arrivals[own_id] = event
+        elif event.reason is Reason.SELF_TRADE and other_id is not None:
+            # The taker is the one of the two that arrived last. That was in this entry.
+            known = (arrivals[order_id] for order_id in (own_id, other_id) if order_id in arrivals)
+            taker = max(known, key=lambda arrival: arrival.sequence or 0, default=None)
+            if taker is not None and taker.log_index == event.log_index:
+                losses.append((taker, other_id if taker.order.order_id == own_id else own_id, event))
+    return [
+        _match(taker, maker_id, [event for _, _, event in group])
+        for (taker, maker_id), group in groupby(losses, key=lambda loss: loss[:2])
+    ]
+
+
+def _match(taker: OrderEvent, maker_id: int, events: list[OrderEvent]) -> PreventedMatch:
+    """`events` are those of the orders that have lost something. One that stays loses what the other had left."""
+    first, taker_id = events[0], taker.order.order_id
+    ended = [event.order for event in events if event.kind is EventKind.ORDER_CANCELED]
+    lost = {event.order.order_id: ended[0].quantity - ended[0].filled_quantity for event in events}
+    lost |= {order.order_id: order.quantity - order.filled_quantity for order in ended}
+    return PreventedMatch(
+        PREVENTED,
+        first.symbol,
+        first.sequence or 0,
+        first.log_index,
+        first.timestamp,
+        ended[0].order_id,
+        taker_id,
+        maker_id,
+        taker.order.self_trade_prevention,
+        first.order.price if maker_id in lost else None,
+        lost.get(taker_id, 0),
+        lost.get(maker_id, 0),
+    )

@@ -36,7 +36,7 @@ class Settings(Struct, frozen=True):
 class Told(Struct, frozen=True, array_like=True, tag=1):
     """What the entries after log index `after` and up to `index` led to (vocabulary.execution.EntryResult).
 
-    `digest` is the digest chain at `index`.
+    `digest` is the digest chain at `index`. `has_changes` says that the entries have items.CHANGES_LEVEL.
     """
 
     after: int
@@ -46,9 +46,10 @@ class Told(Struct, frozen=True, array_like=True, tag=1):
     events: bytes
     filled_count: int
     filled: bytes
+    has_changes: bool = False
 
     def items(self) -> list[bytes]:
-        return items_of(self.events, self.event_count, self.filled, self.filled_count)
+        return items_of(self.events, self.event_count, self.filled, self.filled_count, has_changes=self.has_changes)
 
 
 class Ask(Struct, frozen=True, array_like=True, tag=2):

@@ -6,7 +6,7 @@ a block, which is its position in its section (sections.py).
 | name of the row | key | class |
 |---|---|---|
 | an account, or ANYBODY | a hash of the symbol | trades, transfers, or ended orders of one status and side |
-| `young_row` or `old_row` | the last bits of an order id | ORDER: the block has fills or the end of this order |
+| `young_row` or `old_row` | the last bits of an order id | ORDER: fills, changes or the end of this order |
 
 An order is "young" in the section in which it was accepted, and "old" in all later sections.
 
@@ -21,9 +21,20 @@ from zlib import crc32
 
 from librt.strings import BytesWriter, read_i32_le, write_i32_le
 
-from raftbook.history.items import ACCEPTED, decode_transfer, head_of
+from raftbook.history.items import ACCEPTED, PREVENTED, decode_match, decode_transfer, head_of
 from raftbook.history.selection import Fields, order_id_in
-from raftbook.vocabulary.codes import BUY, FILLED, NONE, ORDER_CANCELED, ORDER_FILLED, SELL, TRADE, TRANSFERRED
+from raftbook.vocabulary.codes import (
+    BUY,
+    FILLED,
+    NONE,
+    ORDER_CANCELED,
+    ORDER_FILLED,
+    ORDER_REPLACED,
+    ORDER_TRIGGERED,
+    SELL,
+    TRADE,
+    TRANSFERRED,
+)
 from raftbook.vocabulary.event_bytes import kind_of
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -107,6 +118,15 @@ def summary_of(row: bytes, place: i64) -> bytes:
     return out.getvalue()
 
 
+def orders_changed_by(item: bytes) -> list[int]:
+    """The ids of the orders, if the item is a change."""
+    kind: i64 = kind_of(item)
+    if kind == PREVENTED:
+        match = decode_match(item)
+        return [match.taker_order_id, match.maker_order_id]
+    return [order_id_in(item)] if kind in (ORDER_REPLACED, ORDER_TRIGGERED) else []
+
+
 @final
 class _Row:
     __slots__ = ("ended", "postings", "traded")
@@ -186,13 +206,13 @@ class Postings:
                     row.ended = posting
                     write_i32_le(row.postings, posting)
             elif kind == TRANSFERRED:
-                transfer = decode_transfer(item)
-                posting = TRANSFERS << _PLACE_BITS | place
+                transfer, posting = decode_transfer(item), TRANSFERS << _PLACE_BITS | place
                 for account in {transfer.account, transfer.to_account or transfer.account}:
                     self._note(account, {posting})
             else:
                 if kind == ACCEPTED and first_order_id is None:
                     first_order_id = head_of(item).number
+                order_ids += orders_changed_by(item)
                 continue
             of_anybody.add(posting)
         self._note(ANYBODY, of_anybody)

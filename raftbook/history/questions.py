@@ -24,7 +24,7 @@ from msgspec import Struct
 from raftbook.history.conversion import large_blocks_with
 from raftbook.history.extent import Extent
 from raftbook.history.items import ACCEPTED, MARK_BEGINS, Place, decode_end, decode_transfer, head_of, place_of
-from raftbook.history.postings import ANYBODY, TRADES, TRANSFERS, class_of_ends, symbol_key
+from raftbook.history.postings import ANYBODY, TRADES, TRANSFERS, class_of_ends, orders_changed_by, symbol_key
 from raftbook.history.sections import Blocks, Wanted, blocks_of_order, blocks_with
 from raftbook.history.selection import items_with
 from raftbook.history.store import CANDLES_BETWEEN, Reader, candle_from, compress, decompress, inflate, read_fresh
@@ -42,7 +42,13 @@ from raftbook.market_data.candles import (
     of_length,
 )
 from raftbook.market_data.minutes import minutes_of
-from raftbook.vocabulary.codes import NONE, ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
+from raftbook.vocabulary.codes import (
+    NONE,
+    ORDER_CANCELED,
+    ORDER_FILLED,
+    TRADE,
+    TRANSFERRED,
+)
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, of_kind, split_events
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, OrderStatus, Side
@@ -136,6 +142,18 @@ class FindEnds(Struct, frozen=True, array_like=True, tag="ends"):
     order_ids: tuple[int, ...]
 
 
+class FindChanges(Struct, frozen=True, array_like=True, tag="changes"):
+    """The changes (items.py) of each of these orders, oldest first. The note of an answer is the id of its order."""
+
+    order_ids: tuple[int, ...]
+
+
+class FindLastTrades(Struct, frozen=True, array_like=True, tag="last_trades"):
+    """The last trade of each of these orders. The note of an answer is the id of its order."""
+
+    order_ids: tuple[int, ...]
+
+
 class FindItems(Struct, frozen=True, array_like=True, tag="items"):
     """The next items after log index `after` and up to `up_to`, without the first `offset`, for another node."""
 
@@ -163,6 +181,8 @@ Question = (
     | FindDays
     | FindAcceptances
     | FindEnds
+    | FindChanges
+    | FindLastTrades
     | FindItems
     | FindExtent
     | FindChecksum
@@ -526,6 +546,37 @@ def _find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
     return Page(reader.extent.complete_from, answers)
 
 
+def _pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest_first: bool) -> Iterator[list[bytes]]:
+    """The items that may be about an order, without those in large blocks. `fresh` are those in no block."""
+    connection = reader.connection
+    accepted_in = _block_of_order(connection, order_id)
+    numbers = blocks_of_order(
+        connection, reader.newest, order_id, accepted_in, Blocks(accepted_in, MAX_INTEGER, newest_first)
+    )
+    blocks = (_block(connection, number, [encode_plain(order_id)]) for number in numbers)
+    return chain([fresh], blocks) if newest_first else chain(blocks, [fresh])
+
+
+def _find_changes(reader: Reader, question: FindChanges) -> Steps[Page]:
+    fresh, answers = read_fresh(reader.connection), []
+    for order_id in question.order_ids:
+        for items in _pieces_of_order(reader, order_id, fresh, newest_first=False):
+            answers += [Answer(item, order_id) for item in items if order_id in orders_changed_by(item)]
+            yield
+    return Page(reader.extent.complete_from, answers)
+
+
+def _find_last_trades(reader: Reader, question: FindLastTrades) -> Steps[Page]:
+    fresh, answers = read_fresh(reader.connection), []
+    for order_id in question.order_ids:
+        for items in _pieces_of_order(reader, order_id, fresh, newest_first=True):
+            yield
+            if fills := [*_fills(items, Find("fills", 0, order_id=order_id))]:
+                answers.append(Answer(fills[-1].item, order_id))
+                break
+    return Page(reader.extent.complete_from, answers)
+
+
 def _marks(items: list[bytes]) -> list[bytes]:
     return of_kind(items, ACCEPTED)
 
@@ -796,6 +847,10 @@ def answer(reader: Reader, question: Question) -> Steps[object]:
             steps = _find_acceptances(reader, question)
         case FindEnds():
             steps = _find_ends(reader, question)
+        case FindChanges():
+            steps = _find_changes(reader, question)
+        case FindLastTrades():
+            steps = _find_last_trades(reader, question)
         case FindItems():
             steps = _find_items(reader, question)
         case FindChecksum():

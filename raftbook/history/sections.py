@@ -105,7 +105,7 @@ def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within
 def blocks_of_order(
     connection: Connection, newest: Postings, order_id: int, accepted_in: int, within: Blocks
 ) -> Iterator[int]:
-    """The blocks with fills or the end of an order, which was accepted in the block `accepted_in`."""
+    """The blocks with fills, changes or the end of an order, which was accepted in the block `accepted_in`."""
     young, old = (Wanted((name,), order_key(order_id), (ORDER,)) for name in (young_row(order_id), old_row(order_id)))
     home = connection.execute(f"{_SECTIONS} WHERE last >= ? AND level = 0 ORDER BY last", (accepted_in,)).fetchone()
     if home is None:

@@ -12,8 +12,25 @@ from typing import TYPE_CHECKING, Final, final
 
 from msgspec import DecodeError
 
-from raftbook.history.items import ACCEPTED, decode_end, decode_end_id, head_of, split_raw
-from raftbook.vocabulary.codes import BUY, NONE, ORDER_ACCEPTED, ORDER_CANCELED, TRADE, TRANSFERRED
+from raftbook.history.items import (
+    ACCEPTED,
+    decode_end,
+    decode_end_id,
+    decode_order_event,
+    head_of,
+    prevented_matches,
+    split_raw,
+)
+from raftbook.vocabulary.codes import (
+    BUY,
+    NONE,
+    ORDER_ACCEPTED,
+    ORDER_CANCELED,
+    ORDER_REPLACED,
+    ORDER_TRIGGERED,
+    TRADE,
+    TRANSFERRED,
+)
 from raftbook.vocabulary.event_bytes import (
     SHORT_ARRAY,
     TRUE,
@@ -23,9 +40,12 @@ from raftbook.vocabulary.event_bytes import (
     encode_plain,
     field_at,
     integer_at,
+    kind_of,
     split_events,
     text_at,
 )
+from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent
+from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -39,6 +59,7 @@ _TIMESTAMP: Final = 4
 _ORDER: Final = 5
 _FROM_SIDE_TO_STATUS: Final = 9
 """In an OrderState."""
+_SELF_TRADE: Final = encode_plain(Reason.SELF_TRADE)
 
 # The first bytes of values in MessagePack.
 _SHORT_TEXT: Final = 0xA0
@@ -198,9 +219,22 @@ def order_id_in(item: bytes) -> i64:
     return decode_end_id(item).order.order_id
 
 
-def items_of(events: bytes, event_count: int, filled_orders: bytes, filled_count: int) -> list[bytes]:
-    """The items of some entries, whose `events` and `filled` stand one after the other here. O(size)."""
+def _order_events(events: bytes, count: int) -> list[OrderEvent]:
+    return [decode_order_event(raw) for raw in split_events(events, count) if EVENT_CLASSES[kind_of(raw)] is OrderEvent]
+
+
+def items_of(
+    events: bytes, event_count: int, filled_orders: bytes, filled_count: int, *, has_changes: bool = False
+) -> list[bytes]:
+    """The items of some entries, whose `events` and `filled` stand one after the other here. O(size).
+
+    `has_changes` says that the entries have CHANGES_LEVEL.
+    """
     fields = Fields()
+    matches: dict[int, bytes] = {}
+    if has_changes and _SELF_TRADE in events:
+        for match in prevented_matches(_order_events(events, event_count)):
+            matches[match.ended_order_id] = encode_plain(match)
     filled = _borders(filled_orders, filled_count)
     filled_by: list[int] = []
     for place in range(filled_count):
@@ -228,7 +262,14 @@ def items_of(events: bytes, event_count: int, filled_orders: bytes, filled_count
             while filled_by[place] == trade_id:
                 items.append(filled_orders[filled[place] : filled[place + 1]])
                 place += 1
-        elif kind == ORDER_CANCELED or (kind == TRANSFERRED and events[end - 1] != TRUE):  # TRUE marks a repetition.
+        elif kind == ORDER_CANCELED:
+            item = events[begin:end]
+            if matches and order_id_in(item) in matches:
+                items.append(matches[order_id_in(item)])
+            items.append(item)
+        elif (kind == TRANSFERRED and events[end - 1] != TRUE) or (  # TRUE marks a repetition.
+            has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED)
+        ):
             items.append(events[begin:end])
         begin = end
     assert place == filled_count, "an order was filled without a trade"

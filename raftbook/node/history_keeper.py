@@ -21,7 +21,7 @@ from structlog import get_logger
 
 from raftbook.child_processes import module_command, with_import_path
 from raftbook.errors import NotReadyError
-from raftbook.history.items import place_of
+from raftbook.history.items import CHANGES_LEVEL, place_of
 from raftbook.history.messages import (
     AgreedTime,
     Answered,
@@ -89,6 +89,7 @@ class HistoryKeeper:
         # Since the last message:
         self._results: list[EntryResult] = []
         self._size_bytes = 0
+        self._has_changes = False
         self._timer: asyncio.TimerHandle | None = None
         self._waiting: deque[tuple[int, bytes]] = deque()
         """Messages that the process has not confirmed, with the log index of each."""
@@ -144,6 +145,9 @@ class HistoryKeeper:
 
     def executed(self, result: EntryResult) -> None:
         """An entry is applied. O(1)."""
+        if not self._has_changes and self._state().exchange.feature_level >= CHANGES_LEVEL:
+            self._tell()  # The entries before this one have a lower level.
+            self._has_changes = True
         if result.runs:
             self._results.append(result)
             self._size_bytes += len(result.events)
@@ -178,7 +182,7 @@ class HistoryKeeper:
         results, self._results, self._size_bytes = self._results, [], 0
         events = sum(result.event_count for result in results), b"".join([result.events for result in results])
         filled = sum(result.filled_count for result in results), b"".join([result.filled for result in results])
-        message = frame(Told(self._told_index, self._index, digest, *events, *filled))
+        message = frame(Told(self._told_index, self._index, digest, *events, *filled, self._has_changes))
         self._told_index = self._index
         self._waiting.append((self._index, message))
         self._waiting_bytes += len(message)

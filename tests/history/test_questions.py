@@ -15,7 +15,7 @@ import msgspec
 import pytest
 
 from raftbook.history import store as store_module
-from raftbook.history.items import ACCEPTED, place_of
+from raftbook.history.items import ACCEPTED, PREVENTED, decode_match, decode_order_event, place_of
 from raftbook.history.questions import (
     CLOSES,
     TAKER,
@@ -23,21 +23,23 @@ from raftbook.history.questions import (
     FindAcceptances,
     FindAggregates,
     FindCandles,
+    FindChanges,
     FindChecksum,
     FindDays,
     FindEnds,
     FindItems,
+    FindLastTrades,
     FindWindows,
 )
 from raftbook.history.selection import items_of
 from raftbook.history.store import Store, decompress
 from raftbook.market_data.candles import ALL_INTERVALS, CANDLE_INTERVALS, Candle
 from raftbook.vocabulary.codes import ORDER_FILLED
-from raftbook.vocabulary.event_bytes import encode_plain, kind_of
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade
-from raftbook.vocabulary.types import DAY_NS, OrderStatus, Side
+from raftbook.vocabulary.types import DAY_NS, EventKind, OrderStatus, Reason, SelfTradePrevention, Side
 from tests.history.played import Played
-from tests.support.direct_history import answered, take_in
+from tests.support.direct_history import answer_of, answered, take_in
 
 MINUTE_NS = 60 * 10**9
 SMALL_BLOCK = 24
@@ -394,3 +396,44 @@ def test_a_node_that_gets_the_items_of_another_one_gives_the_same_answers(
     ):
         assert answered(other, question) == answered(store, question)
     other.close()
+
+
+def test_the_changes_and_the_last_trade_of_each_order_are_found(played):
+    changes, losses, leaves = {}, {}, {}
+    with contextlib.closing(Store(":memory:")) as store:
+        for index, told in played.told.items():
+            take_in(store, index, told, has_changes=True)
+        for event in (event for told in played.told.values() for one in told for event in one.events):
+            if isinstance(event, Trade):
+                leaves[event.maker_order_id] -= event.quantity
+                leaves[event.taker_order_id] -= event.quantity
+            elif isinstance(event, OrderEvent) and not event.duplicate:
+                order_id = event.order.order_id
+                if event.kind in (EventKind.ORDER_REPLACED, EventKind.ORDER_TRIGGERED):
+                    changes.setdefault(order_id, []).append(event)
+                if event.reason is Reason.SELF_TRADE:
+                    losses[order_id, event.prevented_by_order_id] = leaves[order_id] - event.order.leaves_quantity
+                leaves[order_id] = event.order.leaves_quantity
+        order_ids = tuple(sorted({*changes, *(order_id for pair in losses for order_id in pair)}))
+        answers = answer_of(store.connect(), FindChanges(order_ids)).answers
+        last_trades = answer_of(store.connect(), FindLastTrades(order_ids)).answers
+        ends = answer_of(store.connect(), FindEnds("alice", order_ids)).answers
+    found, matches = {}, {}
+    for answer in answers:
+        if kind_of(answer.item) == PREVENTED:
+            match = decode_match(answer.item)
+            matches[answer.note, match.taker_order_id + match.maker_order_id - answer.note] = match
+        else:
+            found.setdefault(answer.note, []).append(decode_order_event(answer.item))
+    assert found == changes
+    assert matches.keys() == {*losses, *((other, own) for own, other in losses)}
+    assert all(match.quantity_of(pair[0]) == losses.get(pair, 0) for pair, match in matches.items())
+    assert {(match.mode, match.taker_quantity > 0, match.maker_quantity > 0) for match in matches.values()} == {
+        (SelfTradePrevention.CANCEL_NEWEST, True, False),
+        (SelfTradePrevention.CANCEL_OLDEST, False, True),
+        (SelfTradePrevention.CANCEL_BOTH, True, True),
+        (SelfTradePrevention.DECREMENT_AND_CANCEL, True, True),
+    }
+    traded = {own: one for one in played.trades for own in (one.maker_order_id, one.taker_order_id) if own in order_ids}
+    assert {answer.note: decode_trade(answer.item) for answer in last_trades} == traded
+    assert len(ends) == sum(one.order.account == "alice" and one.order.order_id in order_ids for one in played.ended)

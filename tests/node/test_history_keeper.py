@@ -17,14 +17,19 @@ from cli.commands.operating.cluster import _with_histories, advice
 from raftbook.client import RaftbookClient
 from raftbook.errors import NotReadyError
 from raftbook.file_names import HISTORY_NAME
-from raftbook.history.messages import Ask, Forget, Settings, frame
+from raftbook.history.items import CHANGES_LEVEL, decode_order_event
+from raftbook.history.messages import Ask, Forget, Frames, Settings, decode_from_node, frame
 from raftbook.history.questions import Candles, Find, FindCandles, Page
 from raftbook.json_format import command_from_fields
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.node.service import NodeService
 from raftbook.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.types import DAY_NS
+from raftbook.vocabulary.codes import ORDER_REPLACED
+from raftbook.vocabulary.commands import RaiseLevel, ReplaceOrder
+from raftbook.vocabulary.event_bytes import of_kind
+from raftbook.vocabulary.types import DAY_NS, Number
+from tests.support.memory_node import MemoryNode
 from tests.support.raw_http import until
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.server import serve
@@ -307,3 +312,22 @@ async def test_the_process_is_told_when_nobody_waits_for_an_answer(tmp_path, mon
     with pytest.raises(NotReadyError if end == "deadline" else asyncio.CancelledError):
         await asking
     assert said == [frame(Ask(1, FILLS)), frame(Forget(1))]
+
+
+async def test_changes_are_kept_from_the_entry_that_raises_the_level(tmp_path):
+    """So every node has the same items, however it has packed the entries."""
+    node = MemoryNode(is_upgraded=False)
+    keeper = node.history = HistoryKeeper(
+        Settings(str(tmp_path), False, 1 << 30, 0, 0), lambda: node.state, lambda: None
+    )
+    node.execute(command_from_fields("add_instrument", ACME), command_from_fields("new", sell("s1")))
+    for command in (
+        ReplaceOrder("bob", 1, None, Number(101, 0), None),
+        RaiseLevel(CHANGES_LEVEL),
+        ReplaceOrder("bob", 1, None, Number(102, 0), None),
+    ):
+        node.execute(command)
+    keeper._tell()
+    told = [decode_from_node(body) for _, message in keeper._waiting for body in Frames().feed(message)]
+    (kept,) = of_kind([item for one in told for item in one.items()], ORDER_REPLACED)
+    assert decode_order_event(kept).order.price == 10200

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Callable
 from pathlib import Path
 
-from raftbook.history.items import trade_id_of
+from raftbook.history.items import CHANGES_LEVEL, trade_id_of
 from raftbook.history.questions import answer
 from raftbook.history.selection import items_of
 from raftbook.history.store import Store
@@ -29,8 +29,8 @@ def answer_of(reader, question):
             return end.value
 
 
-def take_in(store: Store, index: int, told) -> None:
-    store.add(index, items_of(told.events, told.event_count, told.filled, told.filled_count))
+def take_in(store: Store, index: int, told, *, has_changes=False) -> None:
+    store.add(index, items_of(told.events, told.event_count, told.filled, told.filled_count, has_changes=has_changes))
 
 
 class DirectHistory:
@@ -75,7 +75,8 @@ class DirectHistory:
     def applied(self, index: int) -> None:
         result, self._result = self._result, None
         if result is not None:
-            self._changes.append(lambda store: take_in(store, index, result))
+            has_changes = self._state().exchange.feature_level >= CHANGES_LEVEL
+            self._changes.append(lambda store: take_in(store, index, result, has_changes=has_changes))
         else:
             self._changes.append(lambda store: index > store.index and store.add(index, items_of(b"", 0, b"", 0)))
 
