@@ -68,6 +68,7 @@ COMPILED: Final = (
     "raftbook/doors/binance/common/keys.py",
     "raftbook/doors/binance/common/order_text.py",
     "raftbook/doors/binance/common/market_shapes.py",
+    "raftbook/doors/binance/common/rate_limits.py",
     "raftbook/doors/binance/common/shapes.py",
     "raftbook/doors/binance/handlers/orders.py",
     "raftbook/doors/binance/http_api.py",

@@ -6,6 +6,7 @@ ITU-T I.371).
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Hashable
 from typing import Final
@@ -51,6 +52,10 @@ class RateLimiter:
             self._make_room(now_s)
         self._full_at_s[name] = max(self._full_at_s.get(name, now_s), now_s) + count / self.rate_per_s
 
+    def used(self, name: Hashable, now_s: float) -> int:
+        """How many requests the bucket lacks."""
+        return max(0, math.ceil((self._full_at_s.get(name, now_s) - now_s - _ROUNDING_S) * self.rate_per_s))
+
     def _make_room(self, now_s: float) -> None:
         """Forgets full buckets, because a new bucket is full as well. If few are full, also forgets the oldest.
 
@@ -71,6 +76,14 @@ class RequestLimit:
     @property
     def is_set(self) -> bool:
         return bool(self._limiter.rate_per_s)
+
+    @property
+    def requests_per_s(self) -> int:
+        return self._limiter.rate_per_s
+
+    def used(self, name: str) -> int:
+        """How much of its limit `name` has used up. From `requests_per_s` on, its requests are refused."""
+        return self._limiter.used(name, self._clock())
 
     def take(self, name: str) -> None:
         """Counts one request of `name`. Raises a 429 problem if it is over its limit."""

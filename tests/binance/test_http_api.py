@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import httpx
+import msgspec
 import pytest
 
-from raftbook.config.cluster import BinanceConfig
+from raftbook.config.cluster import BinanceConfig, SecurityConfig
 from raftbook.config.cluster_file import load_config
 from raftbook.process.node_app import server_of
+from raftbook.vocabulary.types import Role
+from tests.binance.signing import Trader
 from tests.binance.test_market import enter, get
+from tests.support.api_keys import creation_of, key_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order
 from tests.support.server import free_listener, url_of, with_binance
@@ -34,9 +38,9 @@ def both(code, msg):
         ("exchangeInfo?symbols=[%22NONE%22]", 400, both(-1121, "Invalid symbol.")),
         ("ticker/price?symbol=SPOT&symbols=SPOT", 400, both(-1128, "Combination of optional parameters invalid.")),
         (
-            "klines?symbol=SPOT&interval=1m&timeZone=1",
+            "klines?symbol=SPOT&interval=1m&timeZone=15",
             400,
-            both(-1106, "Parameter 'timeZone' sent when not required."),
+            both(-1102, SYMBOL.replace("symbol", "timeZone")),
         ),
         ("nothing", 404, both(-1020, "This operation is not supported.")),
         ("../../sapi/v1/margin/allPairs", 404, both(-1020, "This operation is not supported.")),
@@ -59,16 +63,35 @@ async def test_a_body_is_a_form_whatever_it_is_called_and_the_query_wins(node):
 
 
 async def test_requests_are_counted_and_limited_as_everywhere():
-    service = MemoryNode(make_config(address_requests_per_s=3))
+    service = MemoryNode(make_config(address_requests_per_s=3, key_requests_per_s=1))  # It has no keys.
     app = with_binance(service)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
-        (limit,) = (await get(client, "exchangeInfo"))["rateLimits"]
-        assert limit == {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1, "limit": 180}
+        assert (await get(client, "exchangeInfo"))["rateLimits"] == [
+            {"rateLimitType": "REQUEST_WEIGHT", "interval": "SECOND", "intervalNum": 1, "limit": 3},
+            {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1, "limit": 180},
+        ]
         assert (await client.get("/v1/instruments")).status_code == 200
-        assert (await client.get("/api/v3/ping")).headers["X-MBX-USED-WEIGHT-1M"] == "2"
+        headers = (await client.get("/api/v3/ping")).headers
+        assert (headers["X-MBX-USED-WEIGHT-1S"], headers["X-MBX-USED-WEIGHT-1M"]) == ("3", "2")
         refused = await client.get("/api/v3/ping")
         assert (refused.status_code, refused.json()) == (429, both(-1003, "Too many requests queued."))
         assert refused.headers["Retry-After"] == "1"
+
+
+async def test_a_key_sees_its_limit_and_how_much_of_it_is_used():
+    config = make_config(key_requests_per_s=2)
+    service = MemoryNode(msgspec.structs.replace(config, security=SecurityConfig(require_keys=True)))
+    key = key_of(Role.TRADE, "0123456789abcdef")
+    service.execute(creation_of(key, "alice"))
+    transport = httpx.ASGITransport(with_binance(service))
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
+        second, ten = (await get(client, "exchangeInfo"))["rateLimits"]
+        assert second == {"rateLimitType": "ORDERS", "interval": "SECOND", "intervalNum": 1, "limit": 2}
+        assert ten == second | {"intervalNum": 10, "limit": 20}
+        alice = Trader(client, service, key)
+        for count in (1, 2):
+            assert await alice.get("rateLimit/order") == [second | {"count": count}, ten | {"count": 0}]
+        assert (await alice.ask("GET", "rateLimit/order")).status_code == 429
 
 
 async def test_web_pages_of_others_and_their_host_names_are_refused(node):

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from tests.binance.test_market import get, trade
+from raftbook.doors.binance.common.market_shapes import kline_of
+from raftbook.market_data.candles import ALL_INTERVALS, Candle
+from tests.binance.test_market import enter, get, trade
+from tests.support.sample_orders import order, sell
 
 MINUTE_MS = 60_000
 MINUTE_NS = MINUTE_MS * 10**6
@@ -58,15 +61,29 @@ async def test_a_client_can_page_from_any_time_on(node, service):
     assert await ask(endTime=start - 1) == []
 
 
-async def test_all_intervals_of_binance_but_seconds_are_there(node, service):
+async def test_all_intervals_of_binance_are_there(node, service):
     start = await play(node, service)
-    for interval in ["1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w", "1M"]:
+    for interval in ALL_INTERVALS:
         found = await get(node, "klines", symbol="SPOT", interval=interval)
         assert found[0][0] <= start <= found[0][6], interval
         assert sum(int(candle[5]) for candle in found) == 5
         assert [after[0] for after in found[1:]] == [before[6] + 1 for before in found[:-1]]
-    answer = await node.get("/api/v3/klines", params={"symbol": "SPOT", "interval": "1s"})
+    answer = await node.get("/api/v3/klines", params={"symbol": "SPOT", "interval": "2s"})
     assert (answer.status_code, answer.json()) == (400, {"code": -1120, "msg": "Invalid interval."})
+
+
+async def test_what_takers_paid_is_exact_or_null(node, service):
+    await trade(node, 1, "11.00")
+    at = {"symbol": "SPOT", "price": "9.00", "quantity": "1"}
+    await enter(node, order("b2", **at), sell("s2", **at))
+    (candle,) = await get(node, "klines", symbol="SPOT", interval="1M")
+    assert candle[7:11] == ["20.00", 2, "1", "11.00"]
+    of_earlier_release = Candle(0, 1100, 1100, 900, 900, 2, 2000, 2, 1)
+    instrument = service.state.exchange.instruments["SPOT"]
+    for bought, paid in ((0, "0.00"), (1, None), (2, "20.00")):
+        assert (
+            kline_of(of_earlier_release._replace(taker_buy_volume=bought), ALL_INTERVALS["1m"], instrument)[10] == paid
+        )
 
 
 async def test_the_average_price_is_that_of_five_minutes_or_the_last(node, service):

@@ -7,6 +7,8 @@ from tests.support.sample_orders import ACME, order, sell
 
 NO_EXPIRY = 2**63 - 1
 ASSETS = {"base_asset": "COIN", "quote_asset": "USD"}
+BANDED = {"symbol": "B", "price_decimals": 0, "quantity_decimals": 0, "tick_size": "1", "lot_size": "1", **ASSETS}
+BANDED |= {"price_band": "5"}
 
 
 async def enter(client, *orders):
@@ -15,8 +17,8 @@ async def enter(client, *orders):
     return reports
 
 
-async def trade(client, number, price, quantity="1"):
-    at = {"symbol": "SPOT", "price": price, "quantity": quantity, "not_after": NO_EXPIRY}
+async def trade(client, number, price, quantity="1", symbol="SPOT"):
+    at = {"symbol": symbol, "price": price, "quantity": quantity, "not_after": NO_EXPIRY}
     return (await enter(client, sell(f"s{number}", **at), order(f"b{number}", **at)))[1]
 
 
@@ -62,6 +64,14 @@ async def test_the_exchange_tells_its_instruments(node):
             {"filterType": "LOT_SIZE", "minQty": "1", "maxQty": "9000000000", "stepSize": "1"},
             {"filterType": "MIN_NOTIONAL", "minNotional": "0.00", "applyToMarket": False, "avgPriceMins": 0},
             {"filterType": "ICEBERG_PARTS", "limit": 100},
+            {
+                "filterType": "NOTIONAL",
+                "minNotional": "0.00",
+                "applyMinToMarket": False,
+                "maxNotional": "9000000000.00",
+                "applyMaxToMarket": False,
+                "avgPriceMins": 0,
+            },
         ],
         "permissions": [],
         "permissionSets": [["SPOT"]],
@@ -100,6 +110,14 @@ async def test_limits_are_filters_and_only_instruments_with_assets_are_listed(no
             "avgPriceMins": 0,
         },
         {"filterType": "PERCENT_PRICE", "multiplierUp": "1.0500", "multiplierDown": "0.9500", "avgPriceMins": 0},
+        {
+            "filterType": "PERCENT_PRICE_BY_SIDE",
+            "bidMultiplierUp": "1.0500",
+            "bidMultiplierDown": "0.9500",
+            "askMultiplierUp": "1.0500",
+            "askMultiplierDown": "0.9500",
+            "avgPriceMins": 0,
+        },
         {"filterType": "MAX_NUM_ORDERS", "maxNumOrders": 7},
     ]
 
@@ -178,6 +196,35 @@ async def test_trades_are_the_latest_or_those_from_an_id_or_a_time_on(node):
     assert await get(node, "aggTrades", symbol="SPOT", endTime=third, limit=2) == until[-2:]
 
 
+async def sweep(client, number=0):
+    """One taker makes two trades at 10.00, and one at 11.00."""
+    at = {"symbol": "SPOT", "quantity": "1"}
+    makers = [sell(f"m{number}-{place}", price=price, **at) for place, price in enumerate(("10", "10", "11"))]
+    await enter(client, *makers, order(f"t{number}", symbol="SPOT", price="11", quantity="3"))
+
+
+async def test_aggregates_and_tickers_are_whole_beyond_the_trades_that_a_book_keeps(node, monkeypatch):
+    for module in ("state_machine", "doors.binance.handlers.market"):
+        monkeypatch.setattr(f"raftbook.{module}.TRADES_KEPT", 5)
+    for number in range(3):
+        await sweep(node, number)
+
+    async def ask(**parameters):
+        found = await get(node, "aggTrades", symbol="SPOT", **parameters)
+        return [(one["a"], one["f"], one["l"], one["q"]) for one in found]
+
+    expected = [one for at in (1, 4, 7) for one in ((at, at, at + 1, "2"), (at + 2, at + 2, at + 2, "1"))]
+    for limit in (2, 4, 9):
+        assert await ask(limit=limit) == expected[-limit:]
+    paged, from_id = [], 0
+    while page := await ask(fromId=from_id, limit=1):
+        paged += page
+        from_id = page[-1][0] + 1
+    assert paged == expected
+    ticker = await get(node, "ticker/24hr", symbol="SPOT")
+    assert (ticker["firstId"], ticker["lastId"], ticker["count"]) == (1, 9, 9)
+
+
 async def test_the_ticker_is_about_the_last_24_hours(node, service):
     hour_ns = 3600 * 10**9
     await trade(node, 1, "8.00")
@@ -204,7 +251,7 @@ async def test_the_ticker_is_about_the_last_24_hours(node, service):
         "lowPrice": "9.00",
         "volume": "4",
         "quoteVolume": "43.00",
-        "openTime": now - 24 * 3600 * 1000,
+        "openTime": now - now % 60_000 + 60_000 - 24 * 3600 * 1000,
         "closeTime": now,
         "firstId": 2,
         "lastId": last["events"][-1]["trade_id"],

@@ -6,9 +6,7 @@ import pytest
 
 from raftbook.doors.binance.common.errors import fault_of
 from raftbook.errors import NoQuorumError, NotHeldError, NotReadyError, StorageFullError
-from tests.binance.conftest import open_market
-from tests.binance.signing import Trader, done, refused
-from tests.support.memory_node import MemoryNode, make_config
+from tests.binance.signing import done, refused
 
 MISSING = "Mandatory parameter '{}' was not sent, was empty/null, or malformed."
 NOT_REQUIRED = "Parameter '{}' sent when not required."
@@ -372,15 +370,6 @@ async def test_orders_are_counted_for_ten_seconds(alice):
         response = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=1)
         assert response.headers["X-MBX-ORDER-COUNT-10S"] == count
     assert "X-MBX-ORDER-COUNT-10S" not in (await alice.ask("GET", "openOrders")).headers
-
-
-async def test_an_account_sees_how_many_orders_it_may_send():
-    service = MemoryNode(make_config(key_requests_per_s=5))
-    async with open_market(service) as client:
-        alice = Trader(client, service, "alice")
-        await alice.place("BUY", 1, "9")
-        (limit,) = await alice.get("rateLimit/order")
-    assert limit == {"rateLimitType": "ORDERS", "interval": "SECOND", "intervalNum": 10, "limit": 50, "count": 1}
 
 
 async def test_a_test_order_can_tell_what_it_would_pay(alice):

@@ -18,7 +18,7 @@ from raftbook.process.node_app import server_of
 from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.binance.conftest import open_market
 from tests.binance.test_klines import MINUTE_MS, MINUTE_NS
-from tests.binance.test_market import enter, get, trade
+from tests.binance.test_market import BANDED, enter, get, sweep, trade
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
 from tests.support.server import free_listener, serve, url_of, with_binance
@@ -91,18 +91,25 @@ async def test_events_have_the_name_of_their_stream_at_stream_and_where_a_client
         assert await bare.hear() == await both.hear()
 
 
-@pytest.mark.parametrize(
-    "name", ["0", "none@trade", "spot@nothing", "spot@kline_1s", "SPOT@trade", "spot@depth7", "!ticker@arr", ""]
-)
-async def test_what_is_no_stream_is_accepted_and_silent(node, url, name):
-    """Also `!ticker@arr`, which Binance no longer has."""
-    async with read(url, f"/ws/{name}") as reader, read(url, f"/stream?streams={name}/spot@trade") as other:
-        assert (await reader.ask("SUBSCRIBE", name))["result"] is None
-        await other.ask("LIST_SUBSCRIPTIONS")
-        await trade(node, 1, "10.00")
-        assert (await other.hear())["stream"] == "spot@trade"
-        await reader.ask("UNSUBSCRIBE", name)
+async def test_what_is_no_stream_is_refused_and_the_other_streams_go_on(node, url):
+    names = ["none@trade", "spot@nothing", "spot@kline_2s", "SPOT@trade", "spot@depth7", "!bookTicker", "!avgPrice@arr"]
+    async with read(url, "/ws/0") as reader, read(url, "/stream?streams=none@trade/spot@trade") as other:
+        for name in (*names, "!ticker_2h@arr", "spot@kline_1d@+09:00", ""):
+            refusal = await reader.ask("SUBSCRIBE", name)
+            assert (refusal["id"], refusal["code"], f"unknown stream `{name}`" in refusal["msg"]) == (1, 2, True)
         await reader.hear_nothing_more()
+        for refusal in (await reader.ask("SUBSCRIBE", *names, "spot@trade"), await other.hear()):
+            assert refusal["msg"].endswith("the other streams are subscribed")
+        await asyncio.gather(reader.ask("LIST_SUBSCRIPTIONS"), other.ask("LIST_SUBSCRIPTIONS"))
+        await trade(node, 1, "10.00")
+        assert (await other.hear())["data"] == await reader.hear()
+    too_many = "/".join(["spot@trade", *(f"b{number}" for number in range(1024))])
+    for path in ("/ws/spot@nothing", f"/stream?streams={too_many}"):
+        async with read(url, path) as reader:
+            assert (await reader.hear())["code"] == 2
+            with pytest.raises(ConnectionClosed) as closed:
+                await reader.hear()
+            assert closed.value.rcvd.code == 1008
 
 
 async def test_a_node_that_does_not_know_its_instruments_yet_sends_clients_away(service, url):
@@ -140,13 +147,15 @@ async def test_bad_requests_are_refused_and_the_connection_stays_open(url):
             await reader.connection.send(message)
             answer = await reader.hear()
             assert (answer["id"], answer["code"]) == (None, code), message
-        assert (await reader.ask("SUBSCRIBE", *(f"b{number}@trade" for number in range(1024))))["result"] is None
+        answer = await reader.ask("SUBSCRIBE", *(f"b{number}@trade" for number in range(1024)))
+        assert "`b2@trade` and 1021 more" in answer["msg"]
 
 
 async def test_every_stream_has_its_names(url):
     speeds = ["", "@100ms", "@1000ms"]
     names = [f"spot@depth{levels}{speed}" for levels in ("", 5, 10, 20) for speed in speeds]
     names += [f"spot@{kind}" for kind in ("trade", "aggTrade", "bookTicker", "kline_1M", "ticker", "miniTicker")]
+    names += ["spot@blockTrade", "spot@kline_1d@+08:00"]
     async with read(url, "/stream?streams=" + "/".join([*names, "!miniTicker@arr"])) as reader:
         answer = await reader.ask("LIST_SUBSCRIPTIONS")
         while "result" not in answer:
@@ -173,6 +182,9 @@ async def test_every_trade_is_told_once(node, url):
         assert last == {
             "e": "trade", "s": "SPOT", "t": 3, "p": "12.00", "q": "1", "T": time, "m": False, "M": True
         }  # fmt: skip
+        await sweep(node)
+        told = [await aggregates.hear() for _ in range(2)]
+        assert [(one["a"], one["f"], one["l"], one["q"]) for one in told] == [(4, 4, 5, "2"), (6, 6, 6, "1")]
 
 
 async def test_book_updates_continue_a_book_from_any_node_without_a_gap(node, url):
@@ -259,6 +271,45 @@ async def test_a_candle_is_told_with_its_trades_and_again_when_it_has_ended(node
         assert (first["x"], first["n"], first["t"]) == (True, 2, start)
         assert (second["x"], second["n"], second["t"], second["o"]) == (True, 0, start + MINUTE_MS, "11.00")
         assert (third["x"], third["f"], third["L"]) == (False, -1, -1)
+
+
+async def test_other_summaries_and_candles_are_those_of_the_requests(node, service, url, monkeypatch):
+    monkeypatch.setattr("raftbook.doors.binance.streams.TICK_S", 0.01)
+    await sweep(node)
+    kinds = ("ticker", "ticker_4h", "avgPrice", "referencePrice", "kline_1d@+08:00")
+    names = [*(f"spot@{kind}" for kind in kinds), "!ticker@arr", "!ticker_4h@arr"]
+    told = {}
+    async with read(url, f"/stream?streams={'/'.join(names)}") as reader:
+        while len(told) < len(names):
+            message = await reader.hear()
+            told[message["stream"].removeprefix("spot@")] = message["data"]
+    assert (told["!ticker@arr"], told["!ticker_4h@arr"]) == ([told["ticker"]], [told["ticker_4h"]])
+    rolling, event = await get(node, "ticker", windowSize="4h", **AT), told["ticker_4h"]
+    now = rolling["closeTime"]
+    assert [event.pop(name) for name in "eE"] == ["4hTicker", now]
+    assert [event.pop(name) for name in "sohlcvqOCFLnpPw"] == [*rolling.values()]
+    assert not event
+    average = await get(node, "avgPrice", **AT)
+    fields = {"i": "5m", "w": average["price"], "T": average["closeTime"]}
+    assert told["avgPrice"] == {"e": "avgPrice", "E": now, "s": "SPOT", **fields}
+    assert told["referencePrice"] == {"e": "referencePrice", "s": "SPOT", "r": None, "t": now}
+    (day,) = await get(node, "klines", interval="1d", timeZone="8", **AT)
+    assert [told["kline_1d@+08:00"]["k"][name] for name in "tohlcvTqnVQBifL"] == [*day, "1d", 1, 3]
+
+    async with read(url, "/ws/spot@kline_1s") as reader:
+        await reader.hear()
+        service.pass_time(40 * 10**9)  # More seconds than one refresh tells.
+        await trade(node, 1, "10.00")
+        closed = []
+        while (candle := (await reader.hear())["k"])["L"] != 4:
+            closed += [[candle[name] for name in "tohlcvTqnVQB"]] * candle["x"]
+    assert closed == (await get(node, "klines", interval="1s", **AT))[:-1]
+    assert len(closed) == 40
+
+    await node.post("/v1/instruments", json=BANDED)
+    await trade(node, 2, "12", symbol="B")
+    async with read(url, "/ws/b@referencePrice") as reader:
+        assert (await reader.hear())["r"] == "12"
 
 
 async def test_tickers_come_each_second(node, url):

@@ -93,8 +93,11 @@ async def test_messages_count_as_requests():
         async with connect(f"{url.replace('http', 'ws')}/ws-api/v3") as connection:
             answers = [await ask(connection, {"id": number, "method": "ping"}) for number in range(3)]
         assert [answer["status"] for answer in answers] == [200, 200, 429]
-        assert [answer["rateLimits"][0]["count"] for answer in answers] == [1, 2, 3]
-        assert answers[0]["rateLimits"][0]["limit"] == 180
+        used = [[(one["count"], one["limit"]) for one in answer["rateLimits"]] for answer in answers]
+        assert used == [[(2, 3), (1, 180)], [(3, 3), (2, 180)], [(3, 3), (3, 180)]], "the handshake counts too"
+        times = answers[-1]["error"]["data"]
+        assert times["serverTime"] == service.log_time_now // 10**6
+        assert 334 <= times["retryAfter"] - times["serverTime"] <= 335
 
 
 async def test_an_order_that_waits_does_not_keep_its_message(node, service, url):

@@ -51,21 +51,29 @@ QUERIES = {
     "/v1/cluster/nodes/{node_id}/certificate": ["request=x"],
     "/api/v3/exchangeInfo": ["", "symbol=S0"],
     "/api/v3/ticker/24hr": ["", "symbol=S0"],
+    "/api/v3/ticker": ["symbol=S0&windowSize=7d"],
+    "/api/v3/ticker/tradingDay": ["symbol=S0&timeZone=5:45"],
+    "/api/v3/executionRules": ["", "symbol=S0"],
+    "/api/v3/referencePrice": ["symbol=S0"],
+    "/api/v3/referencePrice/calculation": ["symbol=S0"],
+    "/api/v3/historicalBlockTrades": ["symbol=S0&fromId=1"],
     "/api/v3/ticker/price": ["", "symbol=S0"],
     "/api/v3/ticker/bookTicker": ["", "symbol=S0"],
     "/api/v3/depth": ["symbol=S0", "symbol=S0&limit=5"],
     "/api/v3/order": ["symbol=S0&orderId=1"],
-    "/api/v3/klines": ["symbol=S0&interval=1m"],
+    "/api/v3/klines": ["symbol=S0&interval=1m", "symbol=S0&interval=1s", "symbol=S0&interval=1d&timeZone=5:45"],
+    "/api/v3/aggTrades": ["symbol=S0", "symbol=S0&fromId=3&limit=5"],
     "/api/v3/uiKlines": ["symbol=S0&interval=1m"],
     **{
-        f"/api/v3/{name}": ["symbol=S0"]
-        for name in ("trades", "historicalTrades", "aggTrades", "avgPrice", "allOrders", "myTrades")
+        f"/api/v3/{name}": ["symbol=S0"] for name in ("trades", "historicalTrades", "avgPrice", "allOrders", "myTrades")
     },
     "/api/v3/account/commission": ["symbol=S0"],
 }
 """A path that is not here is read without a query."""
 REFUSED = ("/certificate", "/hmac-secret")
 """This node has no secrets. Neither answer depends on the market."""
+NO_REFERENCE_PRICE = ("/referencePrice", "/calculation")
+"""These instruments have no price band. Neither answer depends on the market."""
 
 UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
@@ -169,6 +177,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
                 with counted(works, f"{path}?{query}".removesuffix("?")) as work:
                     answer = await http.get(target, headers={"X-MBX-APIKEY": "alice"})
                 status = 404 if path in UNKNOWN else 409 if path.endswith(REFUSED) else 200
+                status = 400 if path.endswith(NO_REFERENCE_PRICE) else status
                 assert answer.status_code == status, f"{target}: {answer.text}"
                 work.answer_bytes = len(answer.content)
     channels = [MarketChannel(name, "S0") for name in MARKET_CHANNELS]

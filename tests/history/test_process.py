@@ -170,7 +170,7 @@ def test_an_earlier_file_is_converted_while_entries_and_questions_come(tmp_path,
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))
         node.say(told_of(played, 200, played.index))
-        assert_same(node, peer)
+        assert_same(node, peer, is_converted=False)
         assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
         assert_same(node, peer)
 

@@ -6,13 +6,15 @@ It only translates: commands, events, history and limits are those of /v1. The e
     http_api            requests over HTTP
     ws_api              requests over the WebSocket /ws-api/v3; account_events has its events
     ws_requests         what its requests have in common, and the short way of its orders
-    streams             the WebSockets /ws and /stream; market_streams has their events
+    streams             the WebSockets /ws and /stream; market_streams and timed_streams have their events
     websocket           what all WebSockets share
-    handlers/requests   every request, declared once; market, orders and account have their handlers
+    handlers/requests   every request, declared once; the other files there have the handlers
     common/calls        what a declaration consists of, and what a handler gets
     common/keys         who sent a signed request
     common/shapes       orders and fills as Binance shows them; market_shapes has instruments, trades and tickers
     common/order_text   the answers to new orders and cancels, written straight as JSON
+    common/time_unit    times in microseconds
+    common/rate_limits  the limits of a node as Binance shows them
     common/errors       errors with Binance's codes and texts
     common/backend      what requests over HTTP and over WebSockets share
 """

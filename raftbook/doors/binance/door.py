@@ -5,12 +5,15 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.binance import streams, ws_api
 from raftbook.doors.binance.common.backend import Backend
+from raftbook.doors.binance.common.errors import BinanceError
 from raftbook.doors.binance.http_api import HttpApi, refusal
+from raftbook.doors.binance.websocket import options_of
 from raftbook.server.conversation import Upgrade, is_handshake
 from raftbook.server.entrance import Door
 
@@ -21,11 +24,18 @@ def binance_door(desk: NodeDesk) -> Door:
     backend = Backend(desk)
     http_api, market_streams = HttpApi(backend), streams.Streams(backend)
 
+    def answer_handshake(scope: Scope) -> Response:
+        try:
+            options = options_of(scope)
+        except BinanceError as error:
+            return refusal(error)
+        if scope["path"] == ws_api.PATH:
+            return Upgrade(partial(ws_api.ApiSession, backend, scope, options))
+        return Upgrade(partial(streams.StreamSession, market_streams, backend, scope, options))
+
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
-        if is_handshake(scope) and scope["path"] == ws_api.PATH:
-            await Upgrade(partial(ws_api.ApiSession, backend, scope))(scope, receive, send)
-        elif is_handshake(scope) and f"{scope['path']}/".startswith(streams.PATHS):
-            await Upgrade(partial(streams.StreamSession, market_streams, backend, scope))(scope, receive, send)
+        if is_handshake(scope) and (scope["path"] == ws_api.PATH or f"{scope['path']}/".startswith(streams.PATHS)):
+            await answer_handshake(scope)(scope, receive, send)
         else:
             await http_api(scope, receive, send)
 

@@ -16,19 +16,22 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from raftbook.doors.binance.common.backend import Backend
-from raftbook.doors.binance.common.errors import REPEATED, UNSUPPORTED, BinanceError, fault_of
+from raftbook.doors.binance.common.errors import NO_SBE, REPEATED, UNSUPPORTED, BinanceError, fault_of
+from raftbook.doors.binance.common.time_unit import in_microseconds, wants_microseconds
 from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.callers import caller_of, keep_caller
 from raftbook.json_format import dumps
 from raftbook.server.formats.bodies import has_body, read_body
-from raftbook.server.formats.headers import header_of
+from raftbook.server.formats.headers import header_of, list_header_of
 from raftbook.server.formats.media_types import JSON
 from raftbook.server.formats.problems import STALE_HEADER
 from raftbook.vocabulary.types import Role
 
 _USED_WEIGHT: Final = "X-MBX-USED-WEIGHT-1M"
+_USED_IN_SECOND: Final = "X-MBX-USED-WEIGHT-1S"
 _ORDER_COUNT: Final = "X-MBX-ORDER-COUNT-10S"
 _KEY: Final = b"x-mbx-apikey"
+_TIME_UNIT: Final = b"x-mbx-time-unit"
 
 
 class HttpApi:
@@ -42,23 +45,32 @@ class HttpApi:
         """For metrics and logs, which know a request by its route."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        headers = {_USED_WEIGHT: str(self._backend.weights.add(caller_of(scope).address))}
+        caller = caller_of(scope)
+        headers = {_USED_WEIGHT: str(self._backend.weights.add(caller.address))}
+        if caller.rules.of_addresses.is_set:
+            headers[_USED_IN_SECOND] = str(caller.rules.of_addresses.used(caller.address))
         if (stale_since := self._backend.reads.stale_since) is not None:
             headers[STALE_HEADER] = str(stale_since)
+        has_microseconds = False
         try:
-            response = Response(await self._answer(scope, receive, headers), media_type=JSON, headers=headers)
+            has_microseconds = wants_microseconds(header_of(scope, _TIME_UNIT))
+            answer = await self._answer(scope, receive, headers, has_microseconds)
+            response = Response(answer, media_type=JSON, headers=headers)
         except ClientDisconnect:
             return  # Nothing was done, and nobody reads an answer.
         except Exception as error:  # noqa: BLE001 (told by `refusal`)
-            response = refusal(error, headers)
+            response = refusal(error, headers, has_microseconds=has_microseconds)
         await response(scope, receive, send)
 
-    async def _answer(self, scope: Scope, receive: Receive, headers: dict[str, str]) -> bytes:
+    async def _answer(self, scope: Scope, receive: Receive, headers: dict[str, str], has_microseconds: bool) -> bytes:
         place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
         request = self._requests.get(place)
         if request is None:
             raise BinanceError(UNSUPPORTED)
         scope["route"] = self.routes[place]
+        accepted = list_header_of(scope, b"accept")
+        if "application/sbe" in accepted and JSON not in accepted:
+            raise BinanceError(NO_SBE)
         body = b""
         if has_body(scope):
             body = await read_body(scope, receive, self._backend.desk.limits.max_body_bytes)
@@ -71,19 +83,20 @@ class HttpApi:
             signature, now = given.get("signature", ""), self._backend.reads.log_time_now
             signer = self._backend.keys.signer(caller, key, signed, signature, given, request.role, now)
             keep_caller(scope, caller)
-        answer = await self._backend.answer(request, given, caller, signer)
+        answer = await self._backend.answer(request, given, caller, signer, has_microseconds=has_microseconds)
         if signer is not None and request.role is Role.TRADE:
             headers[_ORDER_COUNT] = str(self._backend.order_counts.of(signer.account))
         return answer
 
 
-def refusal(error: Exception, headers: dict[str, str] | None = None) -> Response:
+def refusal(error: Exception, headers: dict[str, str] | None = None, *, has_microseconds: bool = False) -> Response:
     """What a client is told of a failure."""
     fault = fault_of(error)
     headers = dict(headers or {})
     if fault.retry_after_s is not None:
         headers["Retry-After"] = str(max(1, math.ceil(fault.retry_after_s)))
-    return Response(dumps(fault.to_json()), status_code=fault.status, media_type=JSON, headers=headers)
+    document = in_microseconds(fault.to_json()) if has_microseconds else fault.to_json()
+    return Response(dumps(document), status_code=fault.status, media_type=JSON, headers=headers)
 
 
 def signed_part(form: bytes) -> bytes:

@@ -1,11 +1,12 @@
-"""Connections to the market streams: /ws and /stream. What they can subscribe to is in market_streams."""
+"""Connections to the market streams: /ws and /stream, and the names of the streams."""
 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final, TypeVar
-from urllib.parse import parse_qs
 from weakref import WeakSet
 
 import msgspec
@@ -13,14 +14,29 @@ from msgspec import Raw, ValidationError
 from starlette.types import Scope
 
 from raftbook.desk.desk import SubscriptionOptions
+from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common.backend import Backend
+from raftbook.doors.binance.common.calls import is_listed
 from raftbook.doors.binance.common.errors import BinanceError, Fault, fault_of
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
-from raftbook.doors.binance.market_streams import NOTHING, Changes, Timed, refresh, stream_of
-from raftbook.doors.binance.websocket import Message, MessageId, MessageSession
+from raftbook.doors.binance.handlers.klines import read_zone
+from raftbook.doors.binance.market_streams import (
+    NOTHING,
+    AggregateTrades,
+    BlockTrades,
+    BookTicker,
+    BookUpdates,
+    Changes,
+    PartialBook,
+    Stream,
+    Trades,
+)
+from raftbook.doors.binance.timed_streams import SUMMARIES, AllSummaries, Klines, Summaries, Timed, refresh
+from raftbook.doors.binance.websocket import Message, MessageId, MessageSession, Options
 from raftbook.errors import NotReadyError
 from raftbook.json_format import Json
-from raftbook.server.conversation import TRY_AGAIN_LATER, Socket
+from raftbook.market_data.candles import ALL_INTERVALS
+from raftbook.server.conversation import POLICY_VIOLATION, TRY_AGAIN_LATER, Socket
 from raftbook.server.formats.frames import Encoding
 from raftbook.server.formats.problems import unexpected
 
@@ -55,6 +71,49 @@ _values_in: Final = msgspec.json.Decoder(list[object]).decode
 
 _T = TypeVar("_T")
 
+_ZONE: Final = "+08:00"
+"""The only one that the name of a stream can have."""
+_KINDS: Final[Mapping[str, Callable[[Reads, str, str], Stream]]] = {
+    "trade": Trades,
+    "aggTrade": AggregateTrades,
+    "blockTrade": BlockTrades,
+    "bookTicker": BookTicker,
+    **{kind: partial(Summaries, summary) for kind, summary in SUMMARIES.items()},
+    **{f"kline_{interval}": partial(Klines, interval, 0) for interval in ALL_INTERVALS},
+    **{f"kline_{interval}@{_ZONE}": partial(Klines, interval, read_zone(_ZONE)) for interval in ALL_INTERVALS},
+}
+"""By what follows the symbol in a name."""
+_DEPTH: Final = re.compile(r"depth(5|10|20)?(?:@(100|1000)ms)?", re.ASCII)
+_ALL_TICKERS: Final = re.compile(r"!(miniTicker|ticker(?:_\w+)?)@arr(@[0-9]{1,5}ms)?", re.ASCII)
+"""python-binance adds an interval, which Binance does not document. They come each second anyway."""
+
+
+def stream_of(reads: Reads, name: str) -> Stream | None:
+    """The stream with this name, or None if there is none."""
+    if (tickers := _ALL_TICKERS.fullmatch(name)) and tickers[1] in SUMMARIES:
+        return AllSummaries(SUMMARIES[tickers[1]], reads, name)
+    small_symbol, _, kind = name.partition("@")
+    symbol = small_symbol.upper()
+    instrument = reads.state.exchange.instruments.get(symbol)
+    if instrument is None or not is_listed(instrument) or small_symbol != symbol.lower():
+        return None
+    if kind in _KINDS:
+        return _KINDS[kind](reads, name, symbol)
+    depth = _DEPTH.fullmatch(kind)
+    if depth is None:
+        return None
+    levels, interval_ms = depth.groups()
+    stream = PartialBook(reads, name, symbol, int(levels)) if levels else BookUpdates(reads, name, symbol)
+    stream.interval_s = int(interval_ms or 1000) / 1000
+    return stream
+
+
+def _no_such_streams(names: list[str], *, has_others: bool) -> BinanceError:
+    listed = ", ".join(f"`{name[:64]}`" for name in names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
+    others = "; the other streams are subscribed" if has_others else ""
+    text = f"Invalid request: unknown stream {listed}; expected a name such as `btcusdt@trade`, with a listed symbol"
+    return BinanceError(Fault(400, 2, f"{text} in small letters{others}"))
+
 
 class Streams:
     def __init__(self, backend: Backend) -> None:
@@ -72,7 +131,7 @@ class Streams:
     async def _tick(self) -> None:
         while streams := [*self._timed]:
             try:
-                await refresh(streams, self._backend)
+                await refresh(streams, self._backend.desk)
             except NotReadyError:
                 pass  # The history is catching up.
             except Exception as error:  # noqa: BLE001 (the next second may do better)
@@ -84,15 +143,13 @@ class Streams:
 
 
 class StreamSession(MessageSession):
-    def __init__(self, streams: Streams, backend: Backend, scope: Scope, socket: Socket) -> None:
-        super().__init__(backend, scope, socket)
+    def __init__(self, streams: Streams, backend: Backend, scope: Scope, options: Options, socket: Socket) -> None:
+        super().__init__(backend, scope, options, socket)
         self._streams = streams
         self._is_combined = f"{scope['path']}/".startswith(_COMBINED)
-        if self._is_combined:
-            names = "/".join(parse_qs(scope["query_string"].decode("latin-1")).get("streams", ()))
-        else:
-            names = scope["path"].removeprefix(_RAW)
-        socket.hold(self._begin(names.split("/")[:MOST_STREAMS]))
+        # ccxt numbers its connections: /ws/0, /ws/1 and so on.
+        in_path = [name for name in scope["path"].split("/")[2:] if not name.isdigit()]
+        socket.hold(self._begin([*dict.fromkeys(filter(None, in_path + options.streams))]))
 
     async def _begin(self, names: list[str]) -> None:
         try:
@@ -100,8 +157,20 @@ class StreamSession(MessageSession):
             await self._backend.reads.wait_joined(timeout_s=JOIN_S)
         except NotReadyError:
             self._socket.end(TRY_AGAIN_LATER, "this node has just started; try again, or use another node")
+            return
+        known, refusal = ([], BinanceError(_TOO_MANY)) if len(names) > MOST_STREAMS else self._checked(names)
+        if refusal is not None:
+            self._refuse(None, refusal)
+        if known or refusal is None:
+            await self._subscribe(dict.fromkeys(known, NOTHING))
         else:
-            await self._subscribe(dict.fromkeys(names, NOTHING))
+            self._socket.end(POLICY_VIOLATION, "the streams in the address are refused; the last message says why")
+
+    def _checked(self, names: list[str]) -> tuple[list[str], BinanceError | None]:
+        """The names that are streams, and the error for the others. One wrong name does not cost a client the rest."""
+        is_known = {name: stream_of(self._backend.reads, name) is not None for name in dict.fromkeys(names)}
+        known, unknown = ([name for name, found in is_known.items() if found is wanted] for wanted in (True, False))
+        return known, _no_such_streams(unknown, has_others=bool(known)) if unknown else None
 
     async def closed(self) -> None:
         for name in self._names:
@@ -127,8 +196,12 @@ class StreamSession(MessageSession):
                 names = _read(_names_in, message.params)
                 if len({*self._names, *names}) > MOST_STREAMS:
                     raise BinanceError(_TOO_MANY)
-                self._answer(message.id, None)
-                self._socket.hold(self._subscribe(dict.fromkeys(names, NOTHING)))
+                known, refusal = self._checked(names)
+                if refusal is None:
+                    self._answer(message.id, None)
+                else:
+                    self._refuse(message.id, refusal)
+                self._socket.hold(self._subscribe(dict.fromkeys(known, NOTHING)))
             case "UNSUBSCRIBE":
                 for name in _read(_names_in, message.params):
                     self._unsubscribe(name)
@@ -174,10 +247,7 @@ class StreamSession(MessageSession):
         return [name for (name,) in self._visit.subscriptions]
 
     async def _subscribe(self, positions: Mapping[str, int]) -> None:
-        """To the streams with these names, from these positions on. Unknown names are ignored.
-
-        Each counts as a request.
-        """
+        """To the streams with these names, from these positions on. Each counts as a request."""
         self._visit.caller.count_more(len(positions))
         for number, (name, position) in enumerate(positions.items(), 1):
             self._subscribe_to(name, position)
@@ -193,20 +263,17 @@ class StreamSession(MessageSession):
         if isinstance(stream, Changes):
             if position == NOTHING:
                 position = reads.feed.sequence(stream.symbol)
-        elif isinstance(stream, Timed):
-            self._streams.refresh(stream)
+        else:
+            position = NOTHING
+            if isinstance(stream, Timed):
+                self._streams.refresh(stream)
         # The position may be ahead of the stream, if the latest events did not change it. That is no failure.
-        self._visit.follow(
-            (name,), stream, SubscriptionOptions(Encoding.JSON, position, stream.interval_s, lambda _: None)
-        )
+        self._follow((name,), stream, SubscriptionOptions(Encoding.JSON, position, stream.interval_s, lambda _: None))
 
     def _unsubscribe(self, name: str) -> int:
-        """Returns the position from which the reader can go on."""
-        subscription = self._visit.subscriptions.get((name,))
-        if subscription is None:
-            return NOTHING
-        self._visit.unsubscribe((name,))
-        return subscription.position if isinstance(subscription.group.channel, Changes) else NOTHING
+        """Returns the position from which the reader of a stream of changes can go on."""
+        position = self._visit.unsubscribe((name,))
+        return NOTHING if position is None else position
 
 
 def _read(decode: Callable[[Raw], list[_T]], params: Raw) -> list[_T]:

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Sequence
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
+from urllib.parse import unquote
 
 import msgspec
 from msgspec import Meta, Raw, Struct
 from starlette.types import Scope
 
 from raftbook.desk.caller import Caller
-from raftbook.desk.desk import Client
+from raftbook.desk.desk import Client, Place, SubscriptionOptions
+from raftbook.desk.feeds.delivery import MessageChannel
 from raftbook.desk.node_desk import NodeVisit
 from raftbook.desk.request import Request
 from raftbook.doors.binance.common.backend import Backend
+from raftbook.doors.binance.common.errors import MALFORMED, NO_SBE, REPEATED, BinanceError
+from raftbook.doors.binance.common.time_unit import InMicroseconds, in_microseconds, wants_microseconds
 from raftbook.doors.callers import caller_of
 from raftbook.doors.session import Session
+from raftbook.json_format import Json
 from raftbook.server.conversation import Socket
 
 MessageId = Annotated[str, Meta(max_length=64)] | int | None
@@ -33,15 +38,54 @@ class Message(Struct, frozen=True):
 _decode: Final = msgspec.json.Decoder(Message).decode
 
 
+class Options(NamedTuple):
+    """What the query of a connection's address says."""
+
+    streams: list[str]
+    has_microseconds: bool
+    shows_limits: bool
+
+
+def options_of(scope: Scope) -> Options:
+    """Raises BinanceError. A plus stays as it is, since the names of some streams have one."""
+    streams: list[str] = []
+    given: dict[str, str] = {}
+    for pair in scope["query_string"].decode("latin-1").split("&"):
+        name, _, value = map(unquote, pair.partition("="))
+        if name == "streams":
+            streams += value.split("/")
+        elif given.setdefault(name, value) != value:
+            raise BinanceError(REPEATED)
+    if given.get("responseFormat", "json").lower() != "json":
+        raise BinanceError(NO_SBE)
+    shows_limits = given.get("returnRateLimits", "true").lower()
+    if shows_limits not in ("true", "false"):
+        raise BinanceError(MALFORMED, "returnRateLimits")
+    return Options(streams, wants_microseconds(given.get("timeUnit")), shows_limits == "true")
+
+
 class MessageSession(Session):
-    """One connection, on which every message is a request. Clients of this API know no message about stale prices."""
+    """One connection, on which every message is a request. Clients of this API know no message about stale prices.
+
+    Events go out by `_say` and `_follow`, which give their times the unit of the connection.
+    """
 
     _visit: NodeVisit
 
-    def __init__(self, backend: Backend, scope: Scope, socket: Socket) -> None:
+    def __init__(self, backend: Backend, scope: Scope, options: Options, socket: Socket) -> None:
         super().__init__(backend.desk, socket)
         self._backend = backend
+        self._has_microseconds = options.has_microseconds
         self._visit = backend.desk.visit(caller_of(scope), Client(self._outlet, self._answer_commands))
+
+    def leave(self) -> None:
+        self._say(self._farewell())
+
+    def _say(self, message: Json) -> None:
+        self._outlet.say(in_microseconds(message) if self._has_microseconds else message)
+
+    def _follow(self, place: Place, channel: MessageChannel, options: SubscriptionOptions) -> None:
+        self._visit.follow(place, InMicroseconds(channel) if self._has_microseconds else channel, options)
 
     def _answer_commands(self, requests: Sequence[Request]) -> None:
         """Only a session that enters commands gets answers."""

@@ -11,7 +11,6 @@ from functools import partial
 from typing import Final, NamedTuple, cast
 from weakref import WeakSet
 
-from msgspec import Raw
 from starlette.types import Scope
 
 from raftbook.desk.caller import Caller
@@ -24,7 +23,7 @@ from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.binance.common.calls import NUMBER, TIMEOUT_S, Signer
 from raftbook.doors.binance.common.errors import MALFORMED, UNREAD, UNSUPPORTED, BinanceError
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
-from raftbook.doors.binance.websocket import Message, MessageSession
+from raftbook.doors.binance.websocket import Message, MessageSession, Options
 from raftbook.doors.binance.ws_requests import REQUESTS_BY_NAME, OpenRequests, method_of, shows_limits_in, texts_of
 from raftbook.errors import ProblemError
 from raftbook.json_format import Json
@@ -46,10 +45,9 @@ class _Listening(NamedTuple):
 
 
 class ApiSession(MessageSession):
-    def __init__(self, backend: Backend, scope: Scope, socket: Socket) -> None:
-        super().__init__(backend, scope, socket)
-        shows_limits = b"returnRateLimits=false" not in scope["query_string"]
-        self._requests = OpenRequests(backend, self._outlet, self._visit.caller.address, shows_limits=shows_limits)
+    def __init__(self, backend: Backend, scope: Scope, options: Options, socket: Socket) -> None:
+        super().__init__(backend, scope, options, socket)
+        self._requests = OpenRequests(backend, self._outlet, self._visit.caller, options)
         self._connected_since = self._time
         self._authorized_since: int | None = None
         self._listening: dict[int, _Listening] = {}
@@ -124,7 +122,9 @@ class ApiSession(MessageSession):
         if request is not None:
             if request.method == "GET":
                 self._reading.add(cast("asyncio.Task[object]", asyncio.current_task()))
-            return Raw(await self._backend.answer(request, given, caller, signer, self._submit))
+            return await self._backend.answer(
+                request, given, caller, signer, self._submit, has_microseconds=self._has_microseconds
+            )
         assert own is not None
         if not given.keys() <= {own.parameter}:
             raise BinanceError(UNREAD)
@@ -195,9 +195,7 @@ class ApiSession(MessageSession):
         def begin() -> None:
             if subscription_id not in self._listening or not socket.is_open:
                 return  # It has ended meanwhile.
-            self._visit.follow(
-                events.key, events, SubscriptionOptions(Encoding.JSON, events.first_index, 0.0, start_again)
-            )
+            self._follow(events.key, events, SubscriptionOptions(Encoding.JSON, events.first_index, 0.0, start_again))
 
         asyncio.get_running_loop().call_soon(begin)  # When the answer is written.
         return {"subscriptionId": subscription_id}
@@ -217,7 +215,7 @@ class ApiSession(MessageSession):
         if listening is None:
             return
         self._visit.unsubscribe(listening.events.key)
-        self._outlet.say(listening.events.terminated(self._backend.reads.log_time_now))
+        self._say(listening.events.terminated(self._backend.reads.log_time_now))
 
     def end_if_revoked(self) -> None:
         for subscription_id, listening in [*self._listening.items()]:

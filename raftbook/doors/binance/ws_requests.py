@@ -8,6 +8,7 @@ that turn gets a task too. With or without a task, all commands enter through th
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Coroutine, Sequence
 from typing import Any, Final, final
 
@@ -21,10 +22,12 @@ from raftbook.desk.request import Request
 from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.binance.common.calls import FLAG, TIMEOUT_S, Signer
 from raftbook.doors.binance.common.errors import MALFORMED, BinanceError, Fault, fault_of
-from raftbook.doors.binance.common.market_shapes import rate_limits_to_json
+from raftbook.doors.binance.common.rate_limits import address_limits
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.doors.binance.common.time_unit import in_microseconds
 from raftbook.doors.binance.handlers.orders import Submission, execution_of, read_cancel, read_order, refusal_in
 from raftbook.doors.binance.handlers.requests import REQUESTS
-from raftbook.doors.binance.websocket import Message
+from raftbook.doors.binance.websocket import Message, Options
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError
 from raftbook.json_format import Json, dumps
@@ -39,6 +42,7 @@ _values_of: Final = msgspec.json.Decoder(dict[str, Raw] | None).decode
 _text_of: Final = msgspec.json.Decoder(str).decode
 _usual_values_of: Final = msgspec.json.Decoder(dict[str, str | int]).decode
 _Raw: Final = Raw
+_TOO_MANY_REQUESTS: Final = 429
 _QUOTE: Final = ord('"')
 
 
@@ -56,12 +60,14 @@ class _Order:
 class OpenRequests:
     """An argument `shows_limits` is what a request says of `rateLimits`. None means as the connection says."""
 
-    def __init__(self, backend: Backend, outlet: Outlet, address: str, *, shows_limits: bool) -> None:
+    def __init__(self, backend: Backend, outlet: Outlet, caller: Caller, options: Options) -> None:
         self._backend = backend
         self._outlet = outlet
-        self._address = address
+        self._caller = caller
+        self._address = caller.address
+        self._has_microseconds = options.has_microseconds
         self._most: int = backend.desk.limits.max_outstanding_per_connection
-        self.shows_limits = shows_limits
+        self.shows_limits = options.shows_limits
         self.key: str | None = None
         """The key with which the client has logged on."""
         self._orders: list[Request] = []
@@ -179,18 +185,28 @@ class OpenRequests:
             self.say(order.message_id, _Raw(result), order.shows_limits)
 
     def say(self, message_id: object, result: object, shows_limits: bool | None) -> None:
+        """A result that is `bytes` is JSON whose times have the unit of the connection already."""
+        if isinstance(result, bytes):
+            result = _Raw(result)
+        elif self._has_microseconds:
+            result = in_microseconds(result)
         self._write({"id": message_id, "status": 200, "result": result}, shows_limits)
 
     def refuse(self, message_id: object, error: Exception, shows_limits: bool | None) -> None:
         self._say_fault(message_id, fault_of(error), shows_limits)
 
     def _say_fault(self, message_id: object, fault: Fault, shows_limits: bool | None) -> None:
-        self._write({"id": message_id, "status": fault.status, "error": fault.to_json()}, shows_limits)
+        if fault.status == _TOO_MANY_REQUESTS:
+            now, wait_ns = self._backend.reads.log_time_now, math.ceil((fault.retry_after_s or 1.0) * 1e9)
+            times = {"serverTime": now // MILLISECOND_NS, "retryAfter": (now + wait_ns) // MILLISECOND_NS + 1}
+            fault = fault._replace(data={**(fault.data or {}), **times})
+        error = in_microseconds(fault.to_json()) if self._has_microseconds else fault.to_json()
+        self._write({"id": message_id, "status": fault.status, "error": error}, shows_limits)
 
     def _write(self, answer: Json, shows_limits: bool | None) -> None:
         count = self._backend.weights.add(self._address)
         if self.shows_limits if shows_limits is None else shows_limits:
-            answer["rateLimits"] = rate_limits_to_json(self._backend.address_requests_per_s, count)
+            answer["rateLimits"] = address_limits(self._caller, count)
         self._outlet.write_soon(text_frame(dumps(answer)))
 
 

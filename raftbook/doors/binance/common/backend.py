@@ -6,6 +6,8 @@ from raftbook.desk.caller import Caller
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.binance.common.calls import Call, Counts, Request, Signer, Submit
 from raftbook.doors.binance.common.keys import Signatures
+from raftbook.doors.binance.common.rate_limits import ADDRESS_INTERVAL_S, ORDERS_INTERVAL_S
+from raftbook.doors.binance.common.time_unit import in_microseconds
 from raftbook.server.formats.media_types import JSON
 
 
@@ -16,10 +18,8 @@ class Backend:
         self.desk = desk
         self.reads = desk.reads
         self.keys = Signatures(desk)
-        self.weights = Counts(60, desk.clock)
-        self.order_counts = Counts(10, desk.clock)
-        self.address_requests_per_s = desk.reads.config.address_requests_per_s
-        """Each answer over /ws-api shows it, and the configuration computes it anew each time."""
+        self.weights = Counts(ADDRESS_INTERVAL_S, desk.clock)
+        self.order_counts = Counts(ORDERS_INTERVAL_S, desk.clock)
 
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
         return Call(self.desk, caller, request.read(given), self.order_counts, signer)
@@ -31,9 +31,11 @@ class Backend:
         caller: Caller,
         signer: Signer | None,
         submit: Submit | None = None,
+        *,
+        has_microseconds: bool,
     ) -> bytes:
         """The answer as JSON. Raises BinanceError or RaftbookError."""
         call = self.call(request, given, caller, signer)
         call.submit = submit
         document = await request.handle(call)
-        return await self.desk.encoded(caller, document, JSON)
+        return await self.desk.encoded(caller, in_microseconds(document) if has_microseconds else document, JSON)

@@ -35,6 +35,7 @@ _T = TypeVar("_T")
 TIMEOUT_S: Final = 5.0
 """For the answer of the history."""
 
+_MILLISECOND_NS: Final = 1_000_000
 _MOST_MILLISECONDS: Final = 10**14
 """A larger time is in microseconds."""
 _LATEST: Final = MAX_INTEGER // 2
@@ -207,7 +208,19 @@ def whole_number(text: str) -> int:
 def read_time(text: str) -> int:
     """In ns. Clients send milliseconds or microseconds."""
     time = whole_number(text)
-    return min(time * (1_000_000 if time < _MOST_MILLISECONDS else 1_000), _LATEST)
+    return min(time * (_MILLISECOND_NS if time < _MOST_MILLISECONDS else 1_000), _LATEST)
+
+
+def _first_time(text: str) -> int:
+    """Answers show whole milliseconds, so a range of time has whole milliseconds too."""
+    time = read_time(text)
+    return time + -time % _MILLISECOND_NS
+
+
+def _last_time(text: str) -> int:
+    """The beginning of the last millisecond of a range."""
+    time = read_time(text)
+    return time - time % _MILLISECOND_NS
 
 
 @lru_cache(maxsize=4096)
@@ -260,6 +273,7 @@ REQUIRED: Final = TEXT._replace(is_required=True)
 FLAG: Final = Parameter(word_of({"true": True, "false": False}))
 NUMBER: Final = Parameter(whole_number)
 AMOUNT: Final = Parameter(number)
-TIME: Final = Parameter(read_time)
+START_TIME: Final = Parameter(_first_time)
+END_TIME: Final = Parameter(_last_time)
 NOT_OFFERED: Final = Parameter(word_of({}))
 """Binance has such a parameter, and raftbook cannot do what it says."""

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+from collections.abc import Mapping
+from typing import Final, NamedTuple
 
-from raftbook.config.cluster import Config
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS, PREVENTIONS, notional
-from raftbook.history.items import trade_id_of
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import average_price
+from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle, Interval
-from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
+    MAX_INTEGER,
     MOST_TIPS,
     PERCENT_DECIMALS,
     Side,
@@ -27,32 +26,14 @@ STATUSES: Final[Mapping[TradingStatus, str]] = {
     TradingStatus.AUCTION: "HALT",
     TradingStatus.CLOSED: "BREAK",
 }
-_DAY_MS: Final = 24 * 60 * 60 * 1000
 _NO_LIMIT: Final = 9_000_000_000
-"""For `maxPrice` and `maxQty`. Clients read them as numbers, and some have no larger ones."""
+"""For `maxPrice`, `maxQty` and `maxNotional`. Clients read them as numbers, and some have no larger ones."""
 _PRECISION: Final = 8
 
 
 def level_to_json(level: tuple[int, int], instrument: Instrument) -> list[str]:
     price, quantity = level
     return [decimal_text(price, instrument.price_decimals), decimal_text(quantity, instrument.quantity_decimals)]
-
-
-def rate_limits_to_json(requests_per_s: int, count: int | None = None) -> list[Json]:
-    """The limit for each address; 0 means none. `count` says how much of it is used."""
-    if not requests_per_s:
-        return []
-    limit: Json = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1}
-    limit["limit"] = 60 * requests_per_s
-    return [limit if count is None else limit | {"count": count}]
-
-
-def order_limits_to_json(config: Config, count: int) -> list[Json]:
-    """The limit for each key, and how many orders an account has sent."""
-    if not config.key_requests_per_s:
-        return []
-    limit: Json = {"rateLimitType": "ORDERS", "interval": "SECOND", "intervalNum": 10}
-    return [{**limit, "limit": 10 * config.key_requests_per_s, "count": count}]
 
 
 # --- Instruments ------------------------------------------------------------------------------------------------------
@@ -91,10 +72,11 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus, *, has_per
 
 
 def _filters(instrument: Instrument) -> list[Json]:
-    """The price's comes first, and that of the notional is never missing: some clients rely on it."""
+    """The price's comes first, and both of the notional are never missing: some clients rely on each."""
     prices, quantities = instrument.price_decimals, instrument.quantity_decimals
     tick, lot = decimal_text(instrument.tick_size, prices), decimal_text(instrument.lot_size, quantities)
     most = instrument.max_quantity or _NO_LIMIT * 10**quantities
+    most_notional = instrument.max_notional or min(_NO_LIMIT * 10 ** (prices + quantities), MAX_INTEGER)
     filters: list[Json] = [
         {
             "filterType": "PRICE_FILTER",
@@ -115,31 +97,40 @@ def _filters(instrument: Instrument) -> list[Json]:
             "avgPriceMins": 0,
         },
         {"filterType": "ICEBERG_PARTS", "limit": MOST_TIPS},
+        {
+            "filterType": "NOTIONAL",
+            "minNotional": notional(instrument, instrument.min_notional or 0),
+            "applyMinToMarket": False,
+            "maxNotional": notional(instrument, most_notional),
+            "applyMaxToMarket": False,
+            "avgPriceMins": 0,
+        },
     ]
-    if instrument.max_notional is not None:
-        filters.append(
-            {
-                "filterType": "NOTIONAL",
-                "minNotional": notional(instrument, instrument.min_notional or 0),
-                "applyMinToMarket": False,
-                "maxNotional": notional(instrument, instrument.max_notional),
-                "applyMaxToMarket": False,
-                "avgPriceMins": 0,
-            }
-        )
     if instrument.price_band is not None:
-        whole, decimals = 10 ** (PERCENT_DECIMALS + 2), PERCENT_DECIMALS + 2
-        filters.append(
-            {
-                "filterType": "PERCENT_PRICE",
-                "multiplierUp": decimal_text(whole + instrument.price_band, decimals),
-                "multiplierDown": decimal_text(max(0, whole - instrument.price_band), decimals),
-                "avgPriceMins": 0,
-            }
-        )
+        up, down = _multipliers(instrument.price_band)
+        by_side = {"bidMultiplierUp": up, "bidMultiplierDown": down, "askMultiplierUp": up, "askMultiplierDown": down}
+        filters.append({"filterType": "PERCENT_PRICE", "multiplierUp": up, "multiplierDown": down, "avgPriceMins": 0})
+        filters.append({"filterType": "PERCENT_PRICE_BY_SIDE", **by_side, "avgPriceMins": 0})
     if instrument.max_open_orders is not None:
         filters.append({"filterType": "MAX_NUM_ORDERS", "maxNumOrders": instrument.max_open_orders})
     return filters
+
+
+def _multipliers(band: int) -> tuple[str, str]:
+    """The upper and the lower end of a price band, as multiples of the last price."""
+    decimals = PERCENT_DECIMALS + 2
+    whole: int = 10**decimals
+    return decimal_text(whole + band, decimals), decimal_text(max(0, whole - band), decimals)
+
+
+def rules_to_json(instrument: Instrument) -> Json:
+    """An entry of `executionRules`."""
+    rules: list[Json] = []
+    if instrument.price_band is not None:
+        up, down = _multipliers(instrument.price_band)
+        by_side = {"bidLimitMultUp": up, "bidLimitMultDown": down, "askLimitMultUp": up, "askLimitMultDown": down}
+        rules.append({"ruleType": "PRICE_RANGE", **by_side})
+    return {"symbol": instrument.symbol, "rules": rules}
 
 
 # --- Trades -----------------------------------------------------------------------------------------------------------
@@ -157,16 +148,16 @@ def trade_to_json(trade: Trade, instrument: Instrument) -> Json:
     }
 
 
-def aggregate_trade_to_json(trade: Trade, instrument: Instrument) -> Json:
-    """Every trade is an aggregate of its own."""
+def aggregate_to_json(aggregate: Aggregate, instrument: Instrument) -> Json:
+    """Its id is that of its first trade."""
     return {
-        "a": trade.trade_id,
-        "p": decimal_text(trade.price, instrument.price_decimals),
-        "q": decimal_text(trade.quantity, instrument.quantity_decimals),
-        "f": trade.trade_id,
-        "l": trade.trade_id,
-        "T": trade.timestamp // MILLISECOND_NS,
-        "m": trade.taker_side is Side.SELL,
+        "a": aggregate.first_trade_id,
+        "p": decimal_text(aggregate.price, instrument.price_decimals),
+        "q": decimal_text(aggregate.quantity, instrument.quantity_decimals),
+        "f": aggregate.first_trade_id,
+        "l": aggregate.last_trade_id,
+        "T": aggregate.timestamp // MILLISECOND_NS,
+        "m": aggregate.taker_side is Side.SELL,
         "M": True,
     }
 
@@ -179,14 +170,27 @@ def flat_candle(start: int, price: int) -> Candle:
     return Candle(start, price, price, price, price, 0, 0, 0, 0)
 
 
-def taker_buy_notional(candle: Candle) -> int:
-    """What takers bought, at the average price of all trades: candles do not have their own."""
-    return candle.notional * candle.taker_buy_volume // candle.volume if candle.volume else 0
+class Kline(NamedTuple):
+    """A candle, which JSON has as an array. `taker_buy_quote_volume` is None if the history does not know it."""
+
+    open_time: int
+    open: str
+    high: str
+    low: str
+    close: str
+    volume: str
+    close_time: int
+    quote_volume: str
+    trade_count: int
+    taker_buy_volume: str
+    taker_buy_quote_volume: str | None
+    unused: str
 
 
-def candle_to_json(candle: Candle, interval: Interval, instrument: Instrument) -> list[object]:
+def kline_of(candle: Candle, interval: Interval, instrument: Instrument) -> Kline:
     prices, quantities = instrument.price_decimals, instrument.quantity_decimals
-    return [
+    bought = candle.bought_notional()
+    return Kline(
         candle.start // MILLISECOND_NS,
         decimal_text(candle.open, prices),
         decimal_text(candle.high, prices),
@@ -197,38 +201,36 @@ def candle_to_json(candle: Candle, interval: Interval, instrument: Instrument) -
         notional(instrument, candle.notional),
         candle.trade_count,
         decimal_text(candle.taker_buy_volume, quantities),
-        notional(instrument, taker_buy_notional(candle)),
+        None if bought is None else notional(instrument, bought),
         "0",
-    ]
+    )
 
 
-def day_to_json(day: Candle, trades: Sequence[bytes], instrument: Instrument, time: int) -> Json:
-    """The part of a ticker that both its types have: the 24 hours up to `time`, with their latest `trades`."""
+def window_to_json(window: Candle, close_time: int, instrument: Instrument) -> Json:
+    """What all tickers have."""
     prices = instrument.price_decimals
     return {
         "symbol": instrument.symbol,
-        "openPrice": decimal_text(day.open, prices),
-        "highPrice": decimal_text(day.high, prices),
-        "lowPrice": decimal_text(day.low, prices),
-        "lastPrice": decimal_text(day.close, prices),
-        "volume": decimal_text(day.volume, instrument.quantity_decimals),
-        "quoteVolume": notional(instrument, day.notional),
-        "openTime": time // MILLISECOND_NS - _DAY_MS,
-        "closeTime": time // MILLISECOND_NS,
-        "firstId": trade_id_of(trades[0]) if trades else -1,
-        "lastId": trade_id_of(trades[-1]) if trades else -1,
-        "count": day.trade_count,
+        "openPrice": decimal_text(window.open, prices),
+        "highPrice": decimal_text(window.high, prices),
+        "lowPrice": decimal_text(window.low, prices),
+        "lastPrice": decimal_text(window.close, prices),
+        "volume": decimal_text(window.volume, instrument.quantity_decimals),
+        "quoteVolume": notional(instrument, window.notional),
+        "openTime": window.start // MILLISECOND_NS,
+        "closeTime": close_time // MILLISECOND_NS,
+        "firstId": window.first_trade_id or -1,
+        "lastId": window.last_trade_id or -1,
+        "count": window.trade_count,
     }
 
 
-def change_to_json(day: Candle, price_before: int, trades: Sequence[bytes], instrument: Instrument) -> Json:
-    """What only a full ticker has, without the best prices. `price_before` is the last one before these 24 hours."""
-    prices = instrument.price_decimals
-    change = day.close - day.open
+def change_to_json(window: Candle, instrument: Instrument) -> Json:
+    """What all tickers of the type FULL have as well."""
+    prices, change = instrument.price_decimals, window.close - window.open
+    average = average_price(window.notional, window.volume, prices) if window.volume else decimal_text(0, prices)
     return {
         "priceChange": decimal_text(change, prices),
-        "priceChangePercent": f"{100 * change / day.open if day.open else 0:.3f}",
-        "weightedAvgPrice": average_price(day.notional, day.volume, prices) if day.volume else decimal_text(0, prices),
-        "prevClosePrice": decimal_text(price_before, prices),
-        "lastQty": decimal_text(decode_trade(trades[-1]).quantity if trades else 0, instrument.quantity_decimals),
+        "priceChangePercent": f"{100 * change / window.open if window.open else 0:.3f}",
+        "weightedAvgPrice": average,
     }

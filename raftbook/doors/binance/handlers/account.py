@@ -9,9 +9,10 @@ from typing import Final
 
 from raftbook.desk.order_pasts import KnownOrder, acceptance_times, ended_orders, known_orders
 from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
-from raftbook.doors.binance.common import market_shapes, shapes
+from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.doors.binance.common.errors import MALFORMED, UNKNOWN_ORDER, BinanceError
+from raftbook.doors.binance.common.rate_limits import key_limits
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.handlers.market import find_trades, named_instruments
 from raftbook.engine.state.listing import Fees
@@ -195,7 +196,7 @@ def fees_of(call: Call, instrument: Instrument) -> Fees:
 
 async def order_counts(call: Call) -> list[Json]:
     """How many orders the account has sent to this node."""
-    return market_shapes.order_limits_to_json(call.reads.config, call.order_counts.of(call.known_signer.account))
+    return key_limits(call.caller, call.order_counts.of(call.known_signer.account))
 
 
 async def order_lists(_: Call) -> list[Json]:

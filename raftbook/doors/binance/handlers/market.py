@@ -1,33 +1,49 @@
-"""Handlers of the public requests about instruments, books, trades and candles.
-
-Binance has a candle for every interval since the first trade, also if nobody traded in it.
-"""
+"""Handlers of the requests about instruments, assets, books and trades."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import reduce
-from itertools import islice
-from typing import Any, Final, Literal
+from collections.abc import Callable, Sequence
+from typing import Final, Literal
 
+from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common import market_shapes
-from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed, no_such_symbol
-from raftbook.doors.binance.common.errors import BAD_COMBINATION, INVALID_INTERVAL, BinanceError
-from raftbook.doors.binance.common.market_shapes import candle_to_json, flat_candle
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, Parameter, is_listed, no_such_symbol
+from raftbook.doors.binance.common.errors import (
+    BAD_COMBINATION,
+    INVALID_STATUS,
+    NO_REFERENCE_PRICE,
+    OTHER_STATUS,
+    BinanceError,
+)
+from raftbook.doors.binance.common.rate_limits import all_limits
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.engine.state.event_writer import TRADES_KEPT
-from raftbook.engine.state.order_book import BookSide, OrderBook
-from raftbook.history.questions import Answer, Candles, Days, Find, FindCandles, FindDays, Page
+from raftbook.engine.state.order_book import BookSide
+from raftbook.history.questions import (
+    Aggregates,
+    Answer,
+    Find,
+    FindAggregates,
+    Page,
+)
 from raftbook.json_format import Json, decimal_text
-from raftbook.json_format.numbers import average_price
-from raftbook.market_data.candles import CANDLE_INTERVALS, MINUTE_NS, Candle, Interval, joined
+from raftbook.market_data.aggregates import Aggregate, aggregates_of
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER
 
-AVERAGE_MINUTES: Final = 5
+Write = Callable[[Instrument], Json]
+"""Makes what an answer says of one instrument."""
+
+
+def _read_status(text: str) -> str:
+    if text != "END_OF_DAY" and text not in market_shapes.STATUSES.values():  # No instrument here has the first.
+        raise BinanceError(INVALID_STATUS)
+    return text
+
+
+SYMBOL_STATUS: Final = Parameter(_read_status)
 
 
 async def ping(_: Call) -> Json:
@@ -44,14 +60,19 @@ async def system_status(_: Call) -> Json:
     return {"status": 0, "msg": "normal"}
 
 
+async def asset_details(call: Call) -> Json:
+    """Money does not come or go through this API. Some clients do not start without this answer."""
+    details = {"minWithdrawAmount": "0", "depositStatus": False, "withdrawFee": "0", "withdrawStatus": False}
+    wanted, assets = call.values["asset"], call.reads.state.exchange.assets
+    return dict.fromkeys(assets if wanted is None else assets.keys() & {wanted}, details)
+
+
 async def exchange_info(call: Call) -> Json:
     values = call.values
-    books, listed = call.reads.state.exchange.books, named_instruments(call)
+    books, listed = call.reads.state.exchange.books, _with_status(call, _named(call))
     statuses = {one.symbol: books[one.symbol].status for one in listed}
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
-    if values["symbolStatus"] is not None:
-        listed = [one for one in listed if market_shapes.STATUSES[statuses[one.symbol]] == values["symbolStatus"]]
     has_sets = values["showPermissionSets"] is not False
 
     def write(instrument: Instrument) -> Json:
@@ -60,14 +81,57 @@ async def exchange_info(call: Call) -> Json:
     return {
         "timezone": "UTC",
         "serverTime": call.reads.log_time_now // MILLISECOND_NS,
-        "rateLimits": market_shapes.rate_limits_to_json(call.reads.config.address_requests_per_s),
+        "rateLimits": all_limits(call.caller),
         "exchangeFilters": [],
         "symbols": Items(listed, write),
     }
 
 
+async def execution_rules(call: Call) -> Json:
+    if sum(value is not None for value in call.values.values()) > 1:
+        raise BinanceError(BAD_COMBINATION)
+    return {"symbolRules": Items(named_instruments(call), market_shapes.rules_to_json)}
+
+
+async def reference_price(call: Call) -> Json:
+    document = reference_of(call.reads, call.instrument(), call.reads.log_time_now)
+    if document["referencePrice"] is None:
+        raise BinanceError(NO_REFERENCE_PRICE)
+    return document
+
+
+def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
+    """The price band lies around the last price. Without a band or a trade, there is no reference price."""
+    price = None if instrument.price_band is None else reads.state.exchange.books[instrument.symbol].last_price
+    return {
+        "symbol": instrument.symbol,
+        "referencePrice": None if price is None else decimal_text(price, instrument.price_decimals),
+        "timestamp": now // MILLISECOND_NS,
+    }
+
+
+async def reference_calculation(call: Call) -> Json:
+    """Binance answers so where it calculates no reference price. None of its methods gives the last price."""
+    named_instruments(call)
+    raise BinanceError(NO_REFERENCE_PRICE)
+
+
 def named_instruments(call: Call) -> list[Instrument]:
-    """Those of the parameters `symbol` and `symbols`, or all."""
+    """Those of the parameters `symbol` and `symbols`, or all, that have the `symbolStatus`. A `symbol` must have it."""
+    found = _with_status(call, _named(call))
+    if not found and call.values.get("symbol") is not None:
+        raise BinanceError(OTHER_STATUS)
+    return found
+
+
+def _with_status(call: Call, instruments: list[Instrument]) -> list[Instrument]:
+    status, books = call.values.get("symbolStatus"), call.reads.state.exchange.books
+    if status is None:
+        return instruments
+    return [one for one in instruments if market_shapes.STATUSES[books[one.symbol].status] == status]
+
+
+def _named(call: Call) -> list[Instrument]:
     symbols = call.values.get("symbols")
     if call.values.get("symbol") is not None:
         if symbols is not None:
@@ -82,13 +146,18 @@ def named_instruments(call: Call) -> list[Instrument]:
     return found
 
 
+def of_each(call: Call, instruments: Sequence[Instrument], write: Write) -> Json | Items:
+    """An object if one `symbol` is asked for, and else an array."""
+    return Items(instruments, write) if call.values["symbol"] is None else write(instruments[0])
+
+
 # --- Books ------------------------------------------------------------------------------------------------------------
 
 
 async def depth(call: Call) -> Json:
     """`lastUpdateId` is the sequence of the instrument, so it is the same on all nodes."""
     limit = call.values["limit"]
-    instrument = call.instrument()
+    (instrument,) = named_instruments(call)
     async with call.desk.reading(call.caller, 2 * limit):
         exchange = call.reads.state.exchange
         bids, asks = exchange.depth(instrument.symbol, limit)
@@ -101,32 +170,20 @@ async def depth(call: Call) -> Json:
 
 
 async def book_tickers(call: Call) -> Json | Items:
-    return _of_each(call, named_instruments(call), _best_prices)
+    return of_each(call, named_instruments(call), lambda instrument: best_prices(call.reads, instrument))
 
 
 async def prices(call: Call) -> Json | Items:
-    return _of_each(
-        call,
-        named_instruments(call),
-        lambda instrument, book: {
-            "symbol": instrument.symbol,
-            "price": decimal_text(book.last_price or 0, instrument.price_decimals),
-        },
-    )
+    def write(instrument: Instrument) -> Json:
+        price = call.reads.state.exchange.books[instrument.symbol].last_price
+        return {"symbol": instrument.symbol, "price": decimal_text(price or 0, instrument.price_decimals)}
+
+    return of_each(call, named_instruments(call), write)
 
 
-def _of_each(
-    call: Call, instruments: Sequence[Instrument], write: Callable[[Instrument, OrderBook], Json]
-) -> Json | Items:
-    """An object if one `symbol` is asked for, and else an array."""
+def best_prices(reads: Reads, instrument: Instrument) -> Json:
+    book = reads.state.exchange.books[instrument.symbol]
 
-    def of_one(instrument: Instrument) -> Json:
-        return write(instrument, call.reads.state.exchange.books[instrument.symbol])
-
-    return Items(instruments, of_one) if call.values["symbol"] is None else of_one(instruments[0])
-
-
-def _best_prices(instrument: Instrument, book: OrderBook) -> Json:
     def best(side: BookSide) -> list[str]:
         level = side.best
         return market_shapes.level_to_json((0, 0) if level is None else (level.price, level.quantity), instrument)
@@ -136,48 +193,42 @@ def _best_prices(instrument: Instrument, book: OrderBook) -> Json:
     return {"symbol": instrument.symbol, **prices}
 
 
-async def day_tickers(call: Call) -> Json | Items:
-    """The last 24 hours. `firstId` is among the latest 1,000 trades, even if there were more."""
-    now, instruments = call.reads.log_time_now, named_instruments(call)
-    question = FindDays(tuple(instrument.symbol for instrument in instruments), now)
-    days = (await call.reads.history.ask(question, Days, timeout_s=TIMEOUT_S)).days
-    is_full = call.values["type"] != "MINI"
-
-    def write(instrument: Instrument, book: OrderBook) -> Json:
-        _, day, before = days[instrument.symbol]
-        trades = [] if day is None else book.trades[-min(day.trade_count, TRADES_KEPT) :]
-        day = day or market_shapes.flat_candle(now, book.last_price or 0)
-        document = market_shapes.day_to_json(day, trades, instrument, now)
-        if is_full:
-            document |= market_shapes.change_to_json(day, 0 if before is None else before.close, trades, instrument)
-            document |= _best_prices(instrument, book)
-        return document
-
-    return _of_each(call, instruments, write)
-
-
 # --- Trades -----------------------------------------------------------------------------------------------------------
 
 
 async def trades(call: Call) -> Items:
-    return await _trades(call, market_shapes.trade_to_json)
+    instrument = call.instrument()
+    if call.values.get("fromId") is None:
+        found = call.reads.state.recent_trades(instrument.symbol, limit=call.values["limit"])
+    else:
+        found = [decode_trade(answer.item) for answer in await find_trades(call, "trades")]
+    return Items(found, lambda trade: market_shapes.trade_to_json(trade, instrument))
+
+
+async def block_trades(call: Call) -> list[Json]:
+    """All trades are made in the book."""
+    call.instrument()
+    return []
 
 
 async def aggregate_trades(call: Call) -> Items:
-    return await _trades(call, market_shapes.aggregate_trade_to_json)
+    """Oldest first: from an id or a time on, or else the latest."""
+    instrument = call.instrument()
+    limit, from_id, from_time, to_time = (call.values[name] for name in ("limit", "fromId", "startTime", "endTime"))
+    is_latest = from_id is None and from_time is None
+    found = _recent_aggregates(call.reads, instrument.symbol, limit) if is_latest and to_time is None else None
+    if found is None:
+        before = MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
+        question = FindAggregates(instrument.symbol, limit, from_id or 0, from_time or 0, before, is_latest)
+        found = (await call.reads.history.ask(question, Aggregates, timeout_s=TIMEOUT_S)).aggregates
+    return Items(found, lambda aggregate: market_shapes.aggregate_to_json(aggregate, instrument))
 
 
-async def _trades(call: Call, write: Callable[[Trade, Instrument], Json]) -> Items:
-    instrument, values = call.instrument(), call.values
-    if all(values.get(name) is None for name in ("fromId", "startTime", "endTime")):
-        found = call.reads.state.recent_trades(instrument.symbol, limit=values["limit"])
-    else:
-        found = [decode_trade(answer.item) for answer in await find_trades(call, "trades")]
-
-    def of_one(trade: Trade) -> Any:
-        return write(trade, instrument)
-
-    return Items(found, of_one)
+def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate] | None:
+    """None if the trades that the book keeps are too few. The first of them may continue an aggregate."""
+    kept = reads.state.recent_trades(symbol)
+    found = aggregates_of(kept)
+    return found[-limit:] if len(found) > limit or len(kept) < TRADES_KEPT else None
 
 
 async def find_trades(
@@ -200,70 +251,3 @@ async def find_trades(
     )
     found = (await call.reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
     return found[::-1] if newest_first else found
-
-
-# --- Candles ----------------------------------------------------------------------------------------------------------
-
-
-async def klines(call: Call) -> Items:
-    """The first ones from `startTime` on, or else the latest up to `endTime`."""
-    instrument, values = call.instrument(), call.values
-    interval, limit, from_time = CANDLE_INTERVALS.get(values["interval"]), values["limit"], values["startTime"]
-    if interval is None:
-        raise BinanceError(INVALID_INTERVAL)
-    now = call.reads.log_time_now
-    last = now if values["endTime"] is None else min(now, values["endTime"])
-
-    async def find(limit: int, to_time: int, from_time: int | None = None) -> list[Candle]:
-        question = FindCandles(instrument.symbol, values["interval"], limit, to_time, from_time)
-        return (await call.reads.history.ask(question, Candles, timeout_s=TIMEOUT_S)).candles
-
-    if from_time is None:
-        first = interval.start_of(last - limit * interval.length)
-        found = [*every_candle(await find(limit + 1, last + 1), interval, first, last)][-limit:]
-    else:
-        first = interval.end_of(from_time - 1)
-        candles = await find(limit, last + 1, first)
-        if not candles or candles[0].start > first:
-            candles = await find(1, first) + candles
-        found = [*islice(every_candle(candles, interval, first, last), limit)]
-    return Items(found, lambda candle: candle_to_json(candle, interval, instrument))
-
-
-def every_candle(candles: Iterable[Candle], interval: Interval, first: int, last: int) -> Iterator[Candle]:
-    """Those that begin from `first` to `last`. Where `candles` has none, it is flat at the price before."""
-    coming = iter(candles)
-    candle = next(coming, None)
-    price = None
-    while candle is not None and candle.start < first:
-        price, candle = candle.close, next(coming, None)
-    start = first
-    if price is None:
-        if candle is None:
-            return
-        start = candle.start
-    while start <= last:
-        if candle is None or candle.start > start:
-            assert price is not None
-            yield flat_candle(start, price)
-        else:
-            yield candle
-            price, candle = candle.close, next(coming, None)
-        start = interval.end_of(start)
-
-
-async def average(call: Call) -> Json:
-    """The average price of the last minutes, or the last price if nobody traded."""
-    instrument = call.instrument()
-    question = FindCandles(instrument.symbol, "1m", AVERAGE_MINUTES)
-    candles = (await call.reads.history.ask(question, Candles, timeout_s=TIMEOUT_S)).candles
-    since = call.reads.log_time_now - AVERAGE_MINUTES * MINUTE_NS
-    recent = [candle for candle in candles if candle.start > since]
-    (last,) = call.reads.state.recent_trades(instrument.symbol, limit=1) or (None,)
-    if recent:
-        whole = reduce(joined, recent)
-        price = average_price(whole.notional, whole.volume, instrument.price_decimals)
-    else:
-        price = decimal_text(0 if last is None else last.price, instrument.price_decimals)
-    closed_at = 0 if last is None else last.timestamp // MILLISECOND_NS
-    return {"mins": AVERAGE_MINUTES, "price": price, "closeTime": closed_at}

@@ -6,13 +6,14 @@ from typing import Final
 
 from raftbook.doors.binance.common.calls import (
     AMOUNT,
+    END_TIME,
     FLAG,
     NOT_OFFERED,
     NUMBER,
     REQUIRED,
+    START_TIME,
     TEXT,
     TEXTS,
-    TIME,
     Parameter,
     Request,
     matching,
@@ -20,20 +21,22 @@ from raftbook.doors.binance.common.calls import (
     word_of,
 )
 from raftbook.doors.binance.common.shapes import PREVENTIONS, SIDES
-from raftbook.doors.binance.handlers import account, market, orders
+from raftbook.doors.binance.handlers import account, klines, market, orders, tickers
 from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, Role, TimeInForce
 
 _KLINES: Final = {
     "symbol": REQUIRED,
     "interval": REQUIRED,
-    "startTime": TIME,
-    "endTime": TIME,
+    "startTime": START_TIME,
+    "endTime": END_TIME,
     "limit": up_to(1_000, 500),
-    "timeZone": NOT_OFFERED,
+    "timeZone": klines.TIME_ZONE,
 }
 _TRADES: Final = {"symbol": REQUIRED, "limit": up_to(1_000, 500)}
-_PAGE: Final = {**_TRADES, "startTime": TIME, "endTime": TIME}
-_SYMBOLS: Final = {"symbol": TEXT, "symbols": TEXTS}
+_PAGE: Final = {**_TRADES, "startTime": START_TIME, "endTime": END_TIME}
+_SYMBOL: Final = {"symbol": REQUIRED, "symbolStatus": market.SYMBOL_STATUS}
+_SYMBOLS: Final = {**_SYMBOL, "symbol": TEXT, "symbols": TEXTS}
+_TICKERS: Final = {**_SYMBOLS, "type": matching("FULL|MINI")}
 
 _KNOWN_NAME: Final = matching(CLIENT_ORDER_ID_PATTERN.pattern)
 _CLIENT_ORDER_ID: Final = matching(r"[A-Za-z0-9._:/\-]{1,36}")
@@ -66,17 +69,33 @@ REQUESTS: Final = (
         market.exchange_info,
         **_SYMBOLS,
         permissions=TEXTS,
-        symbolStatus=TEXT,
         showPermissionSets=FLAG,
     ),
-    Request("GET /api/v3/depth", "depth", market.depth, symbol=REQUIRED, limit=up_to(5_000, 100)),
+    Request("GET /sapi/v1/asset/assetDetail", "", market.asset_details, Role.READ, asset=TEXT),
+    Request("GET /api/v3/executionRules", "executionRules", market.execution_rules, **_SYMBOLS),
+    Request("GET /api/v3/referencePrice", "referencePrice", market.reference_price, symbol=REQUIRED),
+    Request(
+        "GET /api/v3/referencePrice/calculation", "referencePrice.calculation", market.reference_calculation, **_SYMBOL
+    ),
+    Request("GET /api/v3/depth", "depth", market.depth, **_SYMBOL, limit=up_to(5_000, 100)),
     Request("GET /api/v3/trades", "trades.recent", market.trades, **_TRADES),
     Request("GET /api/v3/historicalTrades", "trades.historical", market.trades, **_TRADES, fromId=NUMBER),
+    Request(
+        "GET /api/v3/historicalBlockTrades",
+        "blockTrades.historical",
+        market.block_trades,
+        **_TRADES,
+        fromId=NUMBER._replace(is_required=True),
+    ),
     Request("GET /api/v3/aggTrades", "trades.aggregate", market.aggregate_trades, **_PAGE, fromId=NUMBER),
-    Request("GET /api/v3/klines", "klines", market.klines, **_KLINES),
-    Request("GET /api/v3/uiKlines", "uiKlines", market.klines, **_KLINES),
-    Request("GET /api/v3/avgPrice", "avgPrice", market.average, symbol=REQUIRED),
-    Request("GET /api/v3/ticker/24hr", "ticker.24hr", market.day_tickers, **_SYMBOLS, type=matching("FULL|MINI")),
+    Request("GET /api/v3/klines", "klines", klines.klines, **_KLINES),
+    Request("GET /api/v3/uiKlines", "uiKlines", klines.klines, **_KLINES),
+    Request("GET /api/v3/avgPrice", "avgPrice", tickers.average, symbol=REQUIRED),
+    Request("GET /api/v3/ticker/24hr", "ticker.24hr", tickers.last_day, **_TICKERS),
+    Request("GET /api/v3/ticker", "ticker", tickers.rolling, **_TICKERS, windowSize=tickers.WINDOW_SIZE),
+    Request(
+        "GET /api/v3/ticker/tradingDay", "ticker.tradingDay", tickers.trading_day, **_TICKERS, timeZone=klines.TIME_ZONE
+    ),
     Request("GET /api/v3/ticker/price", "ticker.price", market.prices, **_SYMBOLS),
     Request("GET /api/v3/ticker/bookTicker", "ticker.book", market.book_tickers, **_SYMBOLS),
     Request("POST /api/v3/order", "order.place", orders.place, Role.TRADE, **_ORDER),
@@ -128,8 +147,8 @@ REQUESTS: Final = (
         account.order_lists,
         Role.READ,
         fromId=NUMBER,
-        startTime=TIME,
-        endTime=TIME,
+        startTime=START_TIME,
+        endTime=END_TIME,
         limit=up_to(1_000, 500),
     ),
 )
