@@ -44,7 +44,7 @@ def test_only_times_are_converted():
         ({"e": "depthUpdate", "E": ms, "U": ms, "u": ms}, "E"),
         ({"e": "outboundAccountPosition", "u": ms}, "u"),
     ):  # fmt: skip
-        assert in_microseconds({"data": [document]}) == {"data": [document | dict.fromkeys(times.split(), us)]}
+        assert in_microseconds({"data": (document,)}) == {"data": [document | dict.fromkeys(times.split(), us)]}
 
 
 async def test_every_read_over_http_has_the_unit_of_the_header(node, alice):

@@ -39,7 +39,7 @@ def in_microseconds(value: Any) -> Any:
     kind = type(value)
     if kind is dict:
         return _of_object(value)
-    if kind is list:
+    if kind is list or kind is tuple:
         return [*map(in_microseconds, value)]
     if kind is Items:
         return Items(value.values, lambda one: in_microseconds(value.write(one)))
