@@ -70,6 +70,7 @@ COMPILED: Final = (
     "raftbook/doors/binance/common/market_shapes.py",
     "raftbook/doors/binance/common/rate_limits.py",
     "raftbook/doors/binance/common/shapes.py",
+    "raftbook/doors/binance/handlers/new_orders.py",
     "raftbook/doors/binance/handlers/orders.py",
     "raftbook/doors/binance/http_api.py",
     "raftbook/doors/binance/ws_requests.py",

@@ -195,6 +195,10 @@ class BinanceConfig(Struct, frozen=True, kw_only=True):
     """
 
     enabled: bool = False
+    # As at Binance: a client order id is free again when its order has ended, equal orders without an id are two
+    # orders, and a stop that would trigger at once is refused. An order that is sent again can then be entered twice.
+    # It needs feature level 4.
+    strict: bool = False
 
 
 class RaftConfig(Struct, frozen=True, kw_only=True):

@@ -2,62 +2,175 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, NamedTuple, TypeVar
 
 from raftbook.desk.order_search import LIVE
 from raftbook.desk.reads import Reads
-from raftbook.history.items import ended_order_of
-from raftbook.history.questions import Acceptances, FindAcceptances, FindEnds, Page
-from raftbook.vocabulary.event_bytes import decode_order, decode_trade
-from raftbook.vocabulary.events import OrderState
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.order import Order, Terms
+from raftbook.errors import NotReadyError
+from raftbook.history.items import (
+    PREVENTED,
+    PreventedMatch,
+    decode_match,
+    decode_order_event,
+    ended_order_of,
+    place_of,
+)
+from raftbook.history.questions import (
+    Acceptances,
+    Answer,
+    Find,
+    FindAcceptances,
+    FindChanges,
+    FindEnds,
+    FindLastTrades,
+    Page,
+    Question,
+)
+from raftbook.vocabulary.event_bytes import decode_order, kind_of
+from raftbook.vocabulary.events import OrderEvent, OrderState
+from raftbook.vocabulary.types import EventKind, OrderStatus, Reason, row_of
+
+_T = TypeVar("_T")
 
 TIMEOUT_S: Final = 5.0
 """For the answer of the history."""
+PATIENCE_S: Final = 2.0
+"""The same, if the caller can do without the answer."""
+
+Change = OrderEvent | PreventedMatch
 
 
 class KnownOrder(NamedTuple):
-    """An order, with what only the history knows: when it was accepted and changed, and why it was canceled."""
+    """An order, with what only the history knows. A time that is not known is 0.
+
+    `reason` is why it was canceled. Self-trade prevention has taken `prevented` from it, the last time in the match
+    `match_id`.
+    """
 
     order: OrderState
-    accepted_at: int
-    changed_at: int
+    accepted_at: int = 0
+    changed_at: int = 0
     reason: str | None = None
+    triggered_at: int = 0
+    prevented: int = 0
+    match_id: int | None = None
+
+    @property
+    def decrement(self) -> int:
+        """By how much self-trade prevention has lowered its quantity. The match that ends an order lowers nothing."""
+        if self.prevented and self.reason == Reason.SELF_TRADE:
+            return max(0, self.prevented - (self.order.quantity - self.order.filled_quantity))
+        return self.prevented
+
+    def after(self, change: Change) -> KnownOrder:
+        """With what a change says of its past. The state of the order stays."""
+        changed_at = max(self.changed_at, change.timestamp)
+        if isinstance(change, OrderEvent):
+            triggered_at = change.timestamp if change.kind is EventKind.ORDER_TRIGGERED else self.triggered_at
+            return self._replace(changed_at=changed_at, triggered_at=triggered_at)
+        if lost := change.quantity_of(self.order.order_id):
+            return self._replace(changed_at=changed_at, prevented=self.prevented + lost, match_id=change.ended_order_id)
+        return self
+
+
+def entered_terms(exchange: Exchange, order_id: int) -> Terms | None:
+    """The first terms of an order. None if they have never changed, or if the exchange has forgotten the order."""
+    order = exchange.registry.orders.get(order_id)
+    return order.entered if isinstance(order, Order) else exchange.registry.closed.entered_terms.get(order_id)
+
+
+async def if_answered(reads: Reads, ask: Callable[[], Awaitable[_T]], patience_s: float = PATIENCE_S) -> _T | None:
+    """What `ask` finds in the history. None if the history is in trouble, or too slow."""
+    if reads.history.fault is None:
+        with contextlib.suppress(NotReadyError, TimeoutError):
+            async with asyncio.timeout(patience_s):
+                return await ask()
+    return None
+
+
+async def best_known(reads: Reads, orders: Sequence[OrderState]) -> list[KnownOrder]:
+    """As `known_orders`. If the history does not answer, the orders come without their past."""
+    return await if_answered(reads, lambda: known_orders(reads, orders)) or [*map(KnownOrder, orders)]
 
 
 async def known_orders(reads: Reads, orders: Sequence[OrderState]) -> list[KnownOrder]:
-    """The orders of one account, with what only the history knows of them."""
-    live = [one for one in orders if one.status in LIVE]
-    traded_at = _latest_trades(reads, {one.symbol for one in live if one.filled_quantity})
-    known = {
-        one.order_id: KnownOrder(one, accepted_at, traded_at.get(one.order_id, accepted_at))
-        for one, accepted_at in zip(live, await acceptance_times(reads, live), strict=True)
-    }
-    if ended_ids := [one.order_id for one in orders if one.status not in LIVE]:
-        known |= {one.order.order_id: one for one in await ended_orders(reads, orders[0].account, ended_ids)}
-    return [known.get(one.order_id) or KnownOrder(one, 0, 0) for one in orders]
+    """Orders of one account, as the exchange has them now, with their past. Raises NotReadyError."""
+    index = reads.state.index
+    known = {one.order_id: KnownOrder(one) for one in orders}
+    if live := [one for one in orders if one.status in LIVE]:
+        question = FindAcceptances(tuple(one.order_id for one in live))
+        accepted = await reads.history.ask(question, Acceptances, timeout_s=TIMEOUT_S)
+        known |= {one.order_id: KnownOrder(one, time, time) for one, time in zip(live, accepted.times, strict=True)}
+    if traded_ids := tuple(one.order_id for one in live if one.filled_quantity):
+        for answer in await _answers(reads, FindLastTrades(traded_ids)):
+            known[answer.note] = known[answer.note]._replace(changed_at=place_of(answer.item).timestamp)
+    if ended_ids := tuple(one.order_id for one in orders if one.status not in LIVE):
+        ends = map(_ended, await _answers(reads, FindEnds(orders[0].account, ended_ids)))
+        known |= {one.order.order_id: one for one in ends}
+    return await _with_changes(reads, [*known.values()], index)
 
 
-async def acceptance_times(reads: Reads, orders: Sequence[OrderState]) -> list[int]:
-    if not orders:
-        return []
-    question = FindAcceptances(tuple(one.order_id for one in orders))
-    return (await reads.history.ask(question, Acceptances, timeout_s=TIMEOUT_S)).times
+async def ended_orders(reads: Reads, question: Find | FindEnds) -> list[KnownOrder]:
+    """The orders that the history finds, also those that the exchange has forgotten. Raises NotReadyError."""
+    found = [*map(_ended, await _answers(reads, question))]
+    return await _with_changes(reads, found, reads.state.index)
 
 
-def _latest_trades(reads: Reads, symbols: Iterable[str]) -> dict[int, int]:
-    """When orders traded last. The node has the latest 1,000 trades of an instrument at hand."""
-    times = {}
-    for symbol in symbols:
-        for raw in reads.state.exchange.books[symbol].trades:
-            trade = decode_trade(raw)
-            times[trade.maker_order_id] = times[trade.taker_order_id] = trade.timestamp
-    return times
+async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[Change]]:
+    """By order id, oldest first. Raises NotReadyError."""
+    changes: dict[int, list[Change]] = {order_id: [] for order_id in order_ids}
+    for answer in await _answers(reads, FindChanges(tuple(changes))) if changes else ():
+        decode = decode_match if kind_of(answer.item) == PREVENTED else decode_order_event
+        changes[answer.note].append(decode(answer.item))
+    return changes
 
 
-async def ended_orders(reads: Reads, account: str, order_ids: Sequence[int]) -> list[KnownOrder]:
-    """Those of these orders of the account that have ended."""
-    question = FindEnds(account, tuple(order_ids))
-    page = await reads.history.ask(question, Page, timeout_s=TIMEOUT_S)
-    ends = [(ended_order_of(answer.item), answer.note) for answer in page.answers]
-    return [KnownOrder(decode_order(end.order), accepted_at, end.timestamp, end.reason) for end, accepted_at in ends]
+async def last_change(reads: Reads, account: str) -> int:
+    """When an order, a trade or a transfer of the account last happened, up to now. Raises NotReadyError."""
+    exchange = reads.state.exchange
+    now, live = exchange.time, exchange.registry.open_orders(account)
+    # The others were accepted before the last one, and their trades are among those of the account.
+    orders = [order.state() for order in live if order.entered is not None or order is live[-1]]
+    times = [min(now, known.changed_at) for known in await known_orders(reads, orders)]
+    for what in ("fills", "orders", "transfers"):
+        question = Find(what, 1, (account,), to_time=now + 1, newest_first=True)
+        times += [place_of(answer.item).timestamp for answer in await _answers(reads, question)]
+    return max(times, default=0)
+
+
+async def _answers(reads: Reads, question: Question) -> list[Answer]:
+    return (await reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
+
+
+def _ended(answer: Answer) -> KnownOrder:
+    end = ended_order_of(answer.item)
+    return KnownOrder(decode_order(end.order), answer.note, end.timestamp, end.reason)
+
+
+async def _with_changes(reads: Reads, orders: Sequence[KnownOrder], index: int) -> list[KnownOrder]:
+    """`index` is the log index at which the orders had these states."""
+    exchange = reads.state.exchange
+    changes = await changes_of(reads, [one.order.order_id for one in orders if _may_have_changed(exchange, one)])
+    found = []
+    for one in orders:
+        known = one
+        for change in changes.get(one.order.order_id, ()):
+            if change.log_index <= index:
+                known = known.after(change)
+        found.append(known)
+    return found
+
+
+def _may_have_changed(exchange: Exchange, known: KnownOrder) -> bool:
+    order = known.order
+    return (
+        known.reason == Reason.SELF_TRADE
+        or (row_of(order.order_type).is_stop and order.status is not OrderStatus.UNTRIGGERED)
+        or order.order_id not in exchange.registry.orders
+        or entered_terms(exchange, order.order_id) is not None
+    )

@@ -27,7 +27,7 @@ from msgspec import Struct
 
 from raftbook.vocabulary.codes import TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
-from raftbook.vocabulary.events import Event, OrderEvent, TransferEvent
+from raftbook.vocabulary.events import Event, OrderEvent, OrderState, TransferEvent
 from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 
 ACCEPTED: Final = 126
@@ -156,6 +156,8 @@ def prevented_matches(events: Iterable[Event]) -> list[PreventedMatch]:
         if event.kind not in (EventKind.ORDER_CANCELED, EventKind.ORDER_RESTATED):
             arrivals[own_id] = event
         elif event.reason is Reason.SELF_TRADE and other_id is not None:
+            if losses and _is_in_list_with(event.order, losses[-1][2].order):
+                continue  # It has only ended with its list.
             # The taker is the one of the two that arrived last. That was in this entry.
             known = (arrivals[order_id] for order_id in (own_id, other_id) if order_id in arrivals)
             taker = max(known, key=lambda arrival: arrival.sequence or 0, default=None)
@@ -165,6 +167,10 @@ def prevented_matches(events: Iterable[Event]) -> list[PreventedMatch]:
         _match(taker, maker_id, [event for _, _, event in group])
         for (taker, maker_id), group in groupby(losses, key=lambda loss: loss[:2])
     ]
+
+
+def _is_in_list_with(order: OrderState, other: OrderState) -> bool:
+    return order.list_id is not None and order.list_id == other.list_id and order.order_id != other.order_id
 
 
 def _match(taker: OrderEvent, maker_id: int, events: list[OrderEvent]) -> PreventedMatch:

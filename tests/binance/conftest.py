@@ -11,6 +11,7 @@ import pytest
 
 from raftbook.config.cluster import SecurityConfig
 from raftbook.json_format import command_from_json, dumps
+from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.binance.signing import Trader
 from tests.support.keyed_venue import KEYS
 from tests.support.memory_node import MemoryNode, make_config
@@ -23,11 +24,11 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def open_market(service: MemoryNode) -> AsyncIterator[httpx.AsyncClient]:
+async def open_market(service: MemoryNode, level: int = NEWEST_LEVEL) -> AsyncIterator[httpx.AsyncClient]:
     """A client of the node. In SPOT, alice has money to buy from bob."""
     transport = httpx.ASGITransport(with_binance(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
-        for commands in (MONEY[:1], MONEY[1:]):  # The others need the level.
+        for commands in ([{"op": "raise_level", "level": level}], MONEY[1:]):  # The others need the level.
             reports = (await client.post("/v1/commands", json=[*commands])).json()
             assert {report["status"] for report in reports} == {"accepted"}, reports
         yield client

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
+from raftbook.errors import NotReadyError
 from tests.binance.signing import done, refused
 
 SECOND_NS = 10**9
+MARGINS_MS = {"startTime": 0, "endTime": 500}
+"""An order ends a moment after it was placed."""
 UNKNOWN_ORDER = (400, -2013, "Order does not exist.")
 
 
@@ -98,10 +103,13 @@ async def placed_at(alice):
         ({"startTime": 1, "endTime": 2}, [2, 3]),
         ({"endTime": 3, "limit": 2}, [3, 4]),
         ({"orderId": 9}, []),
+        ({"orderId": 2, "endTime": 2}, [2, 3]),
     ],
 )
 async def test_all_orders_are_the_latest_or_those_from_an_id_or_a_time_on(alice, placed_at, asked, expected):
-    parameters = {name: placed_at[value] if name.endswith("Time") else value for name, value in asked.items()}
+    parameters = {
+        name: placed_at[value] + MARGINS_MS[name] if name in MARGINS_MS else value for name, value in asked.items()
+    }
     orders = await alice.get("allOrders", symbol="SPOT", **parameters)
     assert [order["orderId"] for order in orders] == expected
     assert [order["time"] for order in orders] == [placed_at[order_id - 1] for order_id in expected]
@@ -153,7 +161,7 @@ async def test_trades_are_the_latest_or_those_from_an_id_or_a_time_on(alice, bob
 async def test_an_account_has_balances_of_which_orders_hold_a_part(alice):
     await alice.place("BUY", 10, "10")
     account = await alice.get("account")
-    assert account.pop("updateTime") == alice.service.state.exchange.time // 10**6
+    account.pop("updateTime")
     assert isinstance(account.pop("uid"), int)
     assert account == {
         "makerCommission": 5,
@@ -188,3 +196,51 @@ async def test_each_account_sees_its_own_fees(alice, bob, node):
 
 async def test_there_are_no_lists_of_orders(alice):
     assert await alice.get("openOrderList") == await alice.get("allOrderList") == []
+
+
+async def test_all_orders_go_by_their_last_change(alice, bob):
+    for quantity in (1, 2, 3):
+        await alice.place("BUY", quantity, "9")
+    since = (await bob.place("SELL", 2, "9"))["transactTime"]
+
+    async def found(**times):
+        return [order["orderId"] for order in await alice.get("allOrders", symbol="SPOT", **times)]
+
+    assert (await found(startTime=since), await found(endTime=since - 1)) == ([1, 2], [3])
+    assert await found(startTime=0, limit=1) == [3]
+
+
+async def test_the_time_of_an_account_is_that_of_its_own_last_change(alice, bob):
+    async def is_at(answer):
+        await bob.place("SELL", 1, "20")
+        return (await alice.get("account"))["updateTime"] == answer["transactTime"]
+
+    assert (await alice.get("account"))["updateTime"] > 0
+    assert await is_at(await alice.place("BUY", 2, "9"))
+    assert await is_at(await bob.place("SELL", 1, "9"))
+    assert await is_at(await alice.cancel(orderId=1))
+
+
+@pytest.mark.parametrize("fault", [None, "the disk is full"])
+async def test_orders_and_balances_are_answered_while_the_history_is_not(alice, service, fault):
+    async def no_answer(*_, timeout_s):
+        assert fault is None, "a history with a fault is not waited for"
+        await asyncio.sleep(timeout_s)
+        raise NotReadyError("it does not answer")
+
+    await alice.place("BUY", 5, "9", newClientOrderId="a")
+    before = await alice.get("order", symbol="SPOT", orderId=1)
+    service.history.ask, service.history.fault = no_answer, fault
+    without_times = before | {"time": 0, "updateTime": 0, "workingTime": 0}
+    assert await alice.get("openOrders") == [await alice.get("order", symbol="SPOT", orderId=1)] == [without_times]
+    assert done(await alice.ask("PUT", "order/amend/keepPriority", symbol="SPOT", orderId=1, newQty=3))
+    canceled = await alice.cancel(orderId=1)
+    assert (await alice.get("order", symbol="SPOT", origClientOrderId="a"))["status"] == "CANCELED"
+    assert (await alice.get("account"))["updateTime"] == canceled["transactTime"]
+
+
+async def test_an_account_has_the_filters_of_the_instrument_and_no_allocations(alice, node):
+    (instrument,) = (await node.get("/api/v3/exchangeInfo")).json()["symbols"]
+    filters = {"exchangeFilters": [], "symbolFilters": instrument["filters"], "assetFilters": []}
+    assert await alice.get("myFilters", symbol="SPOT") == filters
+    assert await alice.get("myAllocations", symbol="SPOT") == []

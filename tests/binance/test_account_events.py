@@ -6,17 +6,19 @@ import asyncio
 import gc
 import random
 import socket
+from decimal import Decimal
 from itertools import islice, pairwise
 
 import pytest
 from websockets.exceptions import ConnectionClosed
 
+from raftbook.desk.order_pasts import known_orders
 from raftbook.doors.binance.account_events import AccountEvents
-from raftbook.doors.binance.common.shapes import order_status
+from raftbook.doors.binance.common.shapes import known_order_to_json, order_status
 from raftbook.doors.binance.websocket import MessageSession
 from raftbook.doors.binance.ws_api import PATH
 from raftbook.simulation.workload import OrderFlow
-from raftbook.vocabulary.commands import AddAsset, Deposit, RevokeKey
+from raftbook.vocabulary.commands import AddAsset, Deposit, RevokeKey, Transfer, Withdraw
 from raftbook.vocabulary.types import Number, OrderStatus
 from tests.binance.ws_client import WsClient, open_ws
 from tests.support.keyed_venue import ALICES_READER
@@ -50,7 +52,7 @@ async def test_reports_lead_to_the_orders_as_they_are(seed):
     before = {order.order_id: order for order in exchange.orders("alice")}
     assert before
     events = AccountEvents("alice", 0, service.feed, pytest.fail)
-    await events.find_acceptances(service)
+    await events.find_pasts(service)
     position, reports = service.feed.index, {}
     for _ in range(200):
         play(dice.randrange(12))
@@ -59,13 +61,18 @@ async def test_reports_lead_to_the_orders_as_they_are(seed):
                 reports.setdefault(message["event"]["i"], []).append(message["event"])
         position = service.feed.index
     kinds = {report["x"] for of_order in reports.values() for report in of_order}
-    assert kinds == {"NEW", "TRADE", "REPLACED", "CANCELED", "EXPIRED"}
+    assert kinds == {"NEW", "TRADE", "REPLACED", "CANCELED", "EXPIRED", "TRADE_PREVENTION"}
     ended = 0
+    pasts = dict(zip(reports, await known_orders(service, [*map(exchange.order, reports)]), strict=True))
     for order_id, of_order in reports.items():
         order, last = exchange.order(order_id), of_order[-1]
         assert last["z"] == str(order.filled_quantity)
         assert last["Z"] == f"{order.notional / 100:.2f}"
-        assert last["q"] == str(order.quantity)
+        asked = known_order_to_json(pasts[order_id], exchange.instruments[order.symbol])
+        told = (last["q"], last["O"], last["X"], last.get("A"), last.get("v"), last.get("eR"))
+        names = ("origQty", "time", "status", "preventedQuantity", "preventedMatchId", "expiryReason")
+        assert told == tuple(map(asked.get, names))
+        assert last.get("W", asked["workingTime"]) == asked["workingTime"]
         assert (of_order[0]["x"] == "NEW") == (order_id not in before)
         filled = before[order_id].filled_quantity if order_id in before else 0
         assert int(last["z"]) == filled + sum(int(report["l"]) for report in of_order)
@@ -76,7 +83,7 @@ async def test_reports_lead_to_the_orders_as_they_are(seed):
         if order.status is OrderStatus.FILLED or order.status in (OrderStatus.OPEN, OrderStatus.UNTRIGGERED):
             assert last["X"] == order_status(order, None)
         else:
-            assert last["x"] in ("CANCELED", "EXPIRED")
+            assert last["x"] in ("CANCELED", "EXPIRED", "TRADE_PREVENTION")
         ended += last["X"] not in ("NEW", "PARTIALLY_FILLED")
     assert ended > 20
 
@@ -171,8 +178,9 @@ async def test_all_balances_that_an_entry_changed_are_told(listener, bob, node):
     order = {"op": "new", "symbol": "SPOT", "account": "alice", "side": "buy", "price": "90", "quantity": "10"}
     deposit = {"op": "deposit", "account": "alice", "asset": "EUR", "amount": "5", "reference": "w2"}
     await node.post("/v1/commands", json=[{"op": "add_asset", "asset": "EUR", "decimals": 0}, order, deposit])
-    new, balances = await listener.events(2)
+    new, deposited, balances = await listener.events(3)
     assert new["x"] == "NEW"
+    assert deposited == {"e": "balanceUpdate", "E": new["E"], "a": "EUR", "d": "5", "T": new["E"]}
     assert {one["a"]: one["f"] for one in balances["B"]} == {"COIN": "0", "USD": "99.10", "EUR": "5"}
 
     listener.key = "venue"
@@ -203,17 +211,26 @@ async def test_what_is_left_of_an_order_that_may_not_wait_has_expired(listener):
     assert (expired["x"], expired["X"], expired["C"]) == ("EXPIRED", "EXPIRED", "")
 
 
-async def test_an_order_stopped_by_an_own_one_has_expired_too(listener):
-    """After `TRADE_PREVENTION`, which Binance documents, a client keeps the order open."""
-    await listener.done("order.place", **listener.signed(**LIMIT, side="BUY", quantity="1", price="5"))
+async def test_an_order_stopped_by_an_own_one_tells_what_was_prevented(listener):
+    await listener.done("order.place", **listener.signed(**LIMIT, side="BUY", quantity="3", price="5"))
     await listener.events(2)
     terms = {**LIMIT, "side": "SELL", "quantity": "1", "price": "5", "selfTradePreventionMode": "EXPIRE_MAKER"}
     service = listener.service
     service.execute(Deposit("alice", "COIN", Number(1, 0), "w2"))
-    assert (await listener.events(1))[0]["B"] == [{"a": "COIN", "f": "1", "l": "0"}]
+    assert (await listener.events(2))[1]["B"] == [{"a": "COIN", "f": "1", "l": "0"}]
     await listener.done("order.place", **listener.signed(**terms))
     new, expired = await listener.events(2)
-    assert (new["x"], expired["x"], expired["X"]) == ("NEW", "EXPIRED", "EXPIRED_IN_MATCH")
+    assert (new["x"], expired["x"], expired["X"]) == ("NEW", "TRADE_PREVENTION", "EXPIRED_IN_MATCH")
+    match = {"v": 1, "A": "3", "B": "3", "u": -1, "U": 2, "Cs": "SPOT", "pl": "1", "pL": "5.00", "pY": "5.00"}
+    assert match.items() <= expired.items()
+
+
+async def test_money_that_leaves_or_moves_is_told_once(listener, service):
+    withdrawal = Withdraw("alice", "USD", Number(5, 0), "out")
+    service.execute(withdrawal, withdrawal, Transfer("bob", "COIN", Number(2, 0), "gift", "alice"))
+    left, came, balances = await listener.events(3)
+    assert (left["a"], Decimal(left["d"]), came["a"], came["d"]) == ("USD", -5, "COIN", "2")
+    assert balances["e"] == "outboundAccountPosition"
 
 
 async def test_a_triggered_stop_and_the_next_tip_of_an_iceberg_are_not_told(listener, bob):
@@ -233,6 +250,7 @@ async def test_a_triggered_stop_and_the_next_tip_of_an_iceberg_are_not_told(list
         *[("LIMIT", "TRADE")] * 3,
         ("STOP_LOSS_LIMIT", "TRADE"),
     ]
+    assert ("W" in reports[1], reports[-1]["W"]) == (False, reports[-1]["T"])
 
 
 async def test_the_answer_to_a_subscription_comes_before_any_event(alice, url, service):
@@ -256,7 +274,7 @@ async def test_an_account_is_told_once_however_often_the_client_subscribes(liste
     service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
     service.execute(Deposit("bob", "USD", Number(1, 0), "w2"))
     service.execute(Deposit("alice", "USD", Number(1, 0), "w3"))
-    assert [event["B"][0]["f"] for event in await listener.events(2)] == ["1002.00", "1002.00"]
+    assert [event["B"][0]["f"] for event in (await listener.events(4))[1::2]] == ["1002.00", "1002.00"]
 
 
 async def test_a_client_that_has_missed_events_must_connect_again(listener, service):
@@ -300,7 +318,7 @@ async def test_when_its_key_is_revoked_a_client_hears_that_and_nothing_more(keye
     ):
         await client.done("userDataStream.subscribe.signature", **client.signed())
         keyed_service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
-        assert [event["e"] for event in await client.events(1)] == ["outboundAccountPosition"]
+        assert [event["e"] for event in await client.events(2)] == ["balanceUpdate", "outboundAccountPosition"]
         keyed_service.execute(RevokeKey(ALICES_READER.key_id))
         assert [event["e"] for event in await client.events(1)] == ["eventStreamTerminated"]
         keyed_service.execute(Deposit("alice", "USD", Number(1, 0), "w3"))

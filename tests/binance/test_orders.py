@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from raftbook.doors.binance.common.errors import fault_of
 from raftbook.errors import NoQuorumError, NotHeldError, NotReadyError, StorageFullError
-from tests.binance.signing import done, refused
+from tests.binance.conftest import open_market
+from tests.binance.signing import Trader, done, refused
+from tests.support.memory_node import MemoryNode
 
 MISSING = "Mandatory parameter '{}' was not sent, was empty/null, or malformed."
 NOT_REQUIRED = "Parameter '{}' sent when not required."
 COMBINATION = "Unsupported order combination."
+ILLEGAL_ID = "Illegal characters found in parameter 'newClientOrderId'; legal range is '^[a-zA-Z0-9._:/-]{1,36}$'."
+NO_SUCH_MODE = "This symbol does not allow the specified self-trade prevention mode."
 MARKET = {"type": "MARKET", "timeInForce": None, "price": None}
 
 
@@ -60,6 +65,63 @@ async def test_a_market_order_can_say_how_much_to_spend(alice, bob):
     await bob.place("SELL", 5, "10.00")
     order = await alice.place("BUY", None, type="MARKET", quoteOrderQty="35")
     assert (order["status"], order["executedQty"], order["cummulativeQuoteQty"]) == ("FILLED", "3", "30.00")
+    assert order["origQuoteOrderQty"] == "35.00"
+    thin = await alice.place("BUY", None, type="MARKET", quoteOrderQty="500.5")
+    for told in (thin, await alice.get("order", symbol="SPOT", orderId=thin["orderId"])):
+        assert (told["status"], told["expiryReason"]) == ("EXPIRED", "INSUFFICIENT_LIQUIDITY")
+        assert (told["origQuoteOrderQty"], told["cummulativeQuoteQty"]) == ("500.50", "20.00")
+
+
+async def test_all_answers_about_an_order_repeat_what_it_was_entered_with(alice, bob):
+    terms = {"stopPrice": "11.00", "icebergQty": "1", "strategyId": 2**63 - 1, "strategyType": 1000000}
+    placed = await alice.place("BUY", 3, "11", type="STOP_LOSS_LIMIT", newOrderRespType="RESULT", **terms)
+    waiting = await alice.get("order", symbol="SPOT", orderId=1)
+    assert (placed["workingTime"], waiting["workingTime"], waiting["isWorking"]) == (-1, -1, False)
+    await bob.place("SELL", 1, "11")
+    triggered_at = (await alice.place("BUY", 1, "11"))["transactTime"]
+    canceled, ended = await alice.cancel(orderId=1), await alice.get("order", symbol="SPOT", orderId=1)
+    assert (ended["workingTime"], ended["isWorking"]) == (triggered_at, True)
+    for told in (placed, waiting, canceled, ended):
+        assert terms.items() <= told.items()
+
+
+async def test_a_strict_api_takes_no_order_for_an_earlier_one(alice, bob):
+    config = alice.service.config
+    alice.service.config = replace(config, binance=replace(config.binance, strict=True))
+    terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "9"}
+    duplicate = (400, -2010, "Duplicate order sent.")
+    named = alice.signed(**terms, newClientOrderId="grid")
+    first = done(await alice.send("POST", "order", named))
+    assert refused(await alice.ask("POST", "order", **terms, newClientOrderId="grid")) == duplicate
+    await bob.place("SELL", 1, "9")
+    assert refused(await alice.send("POST", "order", named)) == duplicate
+    second = await alice.place("BUY", 1, "9", newClientOrderId="grid")
+    assert (second["status"], second["orderId"] > first["orderId"]) == ("NEW", True)
+    unnamed = alice.signed(**terms)
+    for _ in range(2):
+        done(await alice.send("POST", "order", unnamed))
+    assert len(await alice.get("openOrders")) == 3
+    stop = await bob.ask("POST", "order", symbol="SPOT", side="SELL", type="STOP_LOSS", quantity=1, stopPrice="9.50")
+    assert refused(stop) == (400, -2010, "Order would trigger immediately.")
+    await bob.place("SELL", 1, type="STOP_LOSS", stopPrice="8.50")
+
+
+async def test_below_level_4_orders_work_as_before_and_the_rest_is_refused_before_anything_changes():
+    service = MemoryNode(is_upgraded=False)
+    async with open_market(service, level=3) as client:
+        alice = Trader(client, service, "alice")
+        assert "strategyId" not in await alice.place("BUY", 1, "9", newClientOrderId="a", strategyId=7)
+        terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "8"}
+        same_id = {"cancelReplaceMode": "STOP_ON_FAILURE", "cancelOrderId": 1, "newClientOrderId": "a"}
+        answers = [
+            await alice.ask("POST", "order/cancelReplace", **terms, **same_id),
+            await alice.ask("GET", "order/amendments", symbol="SPOT", orderId=1),
+        ]
+        service.config = replace(service.config, binance=replace(service.config.binance, strict=True))
+        answers.append(await alice.ask("POST", "order", **terms))
+        for status, code, msg in map(refused, answers):
+            assert (status, code, "needs feature level 4" in msg) == (400, -1020, True)
+        assert [order["price"] for order in await alice.get("openOrders")] == ["9.00"]
 
 
 async def test_every_kind_of_order_arrives_as_it_was_meant(alice, bob):
@@ -145,12 +207,14 @@ async def test_why_an_order_ended_is_in_its_status(alice, bob):
         ({"symbol": "NONE"}, 400, -1121, "Invalid symbol."),
         ({"price": None}, 400, -1102, MISSING.format("price")),
         ({"timeInForce": None}, 400, -1102, MISSING.format("timeInForce")),
-        ({"timeInForce": "DAY"}, 400, -1102, MISSING.format("timeInForce")),
+        ({"timeInForce": "DAY"}, 400, -1115, "Invalid timeInForce."),
         ({"quantity": "-1"}, 400, -1102, MISSING.format("quantity")),
-        ({"side": "buy"}, 400, -1102, MISSING.format("side")),
-        ({"type": "TAKE_PROFIT"}, 400, -1102, MISSING.format("type")),
-        ({"newClientOrderId": "a b"}, 400, -1102, MISSING.format("newClientOrderId")),
-        ({"newClientOrderId": "a" * 37}, 400, -1102, MISSING.format("newClientOrderId")),
+        ({"side": "buy"}, 400, -1117, "Invalid side."),
+        ({"type": "STOP"}, 400, -1116, "Invalid orderType."),
+        ({"newClientOrderId": "a b"}, 400, -1100, ILLEGAL_ID),
+        ({"price": "9.000000001"}, 400, -1111, "Parameter 'price' has too much precision."),
+        ({"selfTradePreventionMode": "TRANSFER"}, 400, -1013, NO_SUCH_MODE),
+        ({"newClientOrderId": "a" * 37}, 400, -1100, ILLEGAL_ID),
         ({"stopPrice": "9"}, 400, -1106, NOT_REQUIRED.format("stopPrice")),
         ({**MARKET, "price": "9"}, 400, -1106, NOT_REQUIRED.format("price")),
         ({"quoteOrderQty": "9"}, 400, -1106, NOT_REQUIRED.format("quoteOrderQty")),
@@ -175,12 +239,12 @@ async def test_why_an_order_ended_is_in_its_status(alice, bob):
 async def test_what_is_refused_is_said_as_binance_says_it(alice, bob, changes, status, code, msg):
     await bob.place("SELL", 1, "10.00")
     await alice.place("BUY", 1, "9.50", newClientOrderId="taken")
-    taken = alice.service.taken
     terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "9"}
     assert refused(await alice.ask("POST", "order", **terms | changes)) == (status, code, msg)
-    if code in (-1102, -1104, -1106, -1121):
-        assert refused(await alice.ask("POST", "order/test", **terms | changes)) == (status, code, msg)
-        assert alice.service.taken == taken
+    taken = alice.service.taken
+    tested = await alice.ask("POST", "order/test", **terms | changes)
+    assert done(tested) == {} if code == -2010 else refused(tested) == (status, code, msg)
+    assert alice.service.taken == taken
 
 
 async def test_a_node_that_may_be_behind_does_not_refuse_a_symbol_for_good(alice):
@@ -211,8 +275,8 @@ async def test_the_limits_of_an_instrument_are_binances_filters(alice, bob, node
     await alice.place("BUY", 5, "10.00", symbol="LIMITED")
     await alice.place("BUY", 5, "9.90", symbol="LIMITED")
     terms = {"symbol": "LIMITED", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 5, "price": "9.90"}
-    response = await alice.ask("POST", "order", **terms | changes)
-    assert refused(response) == (400, -1013, f"Filter failure: {rule}")
+    for path in ("order", "order/test"):
+        assert refused(await alice.ask("POST", path, **terms | changes)) == (400, -1013, f"Filter failure: {rule}")
 
 
 async def test_a_closed_market_takes_nothing(alice, node):
@@ -310,59 +374,6 @@ async def test_all_orders_of_an_instrument_are_canceled_at_once(alice, bob):
     assert [(one["orderId"], one["status"]) for one in canceled] == [(one["orderId"], "CANCELED") for one in placed]
     assert refused(await alice.ask("DELETE", "openOrders", symbol="SPOT")) == (400, -2011, "Unknown order sent.")
     assert len(await bob.get("openOrders")) == 1
-
-
-async def test_an_order_can_be_canceled_and_replaced_in_one_request(alice):
-    first = await alice.place("BUY", 1, "9", newClientOrderId="first")
-    terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 2, "price": "9.10"}
-    terms["cancelReplaceMode"] = "STOP_ON_FAILURE"
-
-    async def replace(**changes):
-        response = await alice.ask("POST", "order/cancelReplace", **terms | changes)
-        return response.status_code, response.json()
-
-    status, document = await replace(cancelOrderId=first["orderId"], cancelNewClientOrderId="c1")
-    assert (status, document["cancelResult"], document["newOrderResult"]) == (200, "SUCCESS", "SUCCESS")
-    canceled, second = document["cancelResponse"], document["newOrderResponse"]
-    assert (canceled["origClientOrderId"], canceled["clientOrderId"]) == ("first", "c1")
-    assert (second["status"], second["origQty"], second["fills"]) == ("NEW", "2", [])
-
-    unknown = {"code": -2011, "msg": "Unknown order sent."}
-    status, document = await replace(cancelOrigClientOrderId="first")
-    assert (status, document["code"], document["msg"]) == (400, -2022, "Order cancel-replace failed.")
-    assert document["data"] == {
-        "cancelResult": "FAILURE",
-        "newOrderResult": "NOT_ATTEMPTED",
-        "cancelResponse": unknown,
-        "newOrderResponse": None,
-    }
-    status, document = await replace(cancelOrigClientOrderId="first", cancelReplaceMode="ALLOW_FAILURE")
-    assert (status, document["code"], document["msg"]) == (409, -2021, "Order cancel-replace partially failed.")
-    assert (document["data"]["cancelResponse"], document["data"]["newOrderResult"]) == (unknown, "SUCCESS")
-    status, document = await replace(cancelOrigClientOrderId="first", cancelReplaceMode="ALLOW_FAILURE", price="9.001")
-    assert (status, document["code"], document["data"]["newOrderResult"]) == (400, -2022, "FAILURE")
-    status, document = await replace(cancelOrderId=second["orderId"], price="9.001")
-    assert (status, document["code"], document["data"]["cancelResult"]) == (409, -2021, "SUCCESS")
-    assert document["data"]["newOrderResponse"] == {"code": -1013, "msg": "Filter failure: PRICE_FILTER"}
-    assert (await replace())[1]["msg"] == MISSING.format("cancelOrderId")
-    assert [one["origQty"] for one in await alice.get("openOrders")] == ["2"], "what is malformed cancels nothing"
-
-
-async def test_an_order_can_be_made_smaller_and_keeps_its_place(alice, bob):
-    first = await alice.place("BUY", 5, "9", newClientOrderId="first")
-    await alice.place("BUY", 5, "9")
-    amended = done(await alice.ask("PUT", "order/amend/keepPriority", symbol="SPOT", orderId=1, newQty=3))
-    order = amended["amendedOrder"]
-    assert (order["orderId"], order["qty"], order["clientOrderId"]) == (first["orderId"], "3", "first")
-    assert order["workingTime"] == first["workingTime"] <= amended["transactTime"]
-    for quantity, msg in (
-        ("3", "The requested action would change no state; rejecting."),
-        ("4", "Order amend (quantity increase) is not supported."),
-    ):
-        request = {"symbol": "SPOT", "origClientOrderId": "first", "newQty": quantity}
-        assert refused(await alice.ask("PUT", "order/amend/keepPriority", **request)) == (400, -2038, msg)
-    await bob.place("SELL", 3, "9")
-    assert (await alice.get("order", symbol="SPOT", orderId=1))["status"] == "FILLED"
 
 
 async def test_orders_are_counted_for_ten_seconds(alice):

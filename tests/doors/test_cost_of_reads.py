@@ -67,7 +67,8 @@ QUERIES = {
     **{
         f"/api/v3/{name}": ["symbol=S0"] for name in ("trades", "historicalTrades", "avgPrice", "allOrders", "myTrades")
     },
-    "/api/v3/account/commission": ["symbol=S0"],
+    **{f"/api/v3/{name}": ["symbol=S0"] for name in ("account/commission", "myAllocations", "myFilters")},
+    **{f"/api/v3/{name}": ["symbol=S0&orderId=1"] for name in ("order/amendments", "myPreventedMatches")},
 }
 """A path that is not here is read without a query."""
 REFUSED = ("/certificate", "/hmac-secret")

@@ -1,32 +1,42 @@
-"""Events of an account's orders and balances: `executionReport` and `outboundAccountPosition`.
+"""Events of an account's orders and balances: `executionReport`, `balanceUpdate` and `outboundAccountPosition`.
 
-A trade is told without the state of its orders, and an order without the time when it was accepted. So a subscription
-keeps both of the account's open orders, from the log index at which it begins.
+A trade is told without the state of its orders, and an order without its past. So a subscription keeps both of the
+account's open orders, from the log index at which it begins.
 """
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NoReturn
 
 import msgspec
 
-from raftbook.desk.order_pasts import acceptance_times
+from raftbook.desk.order_pasts import KnownOrder, best_known
+from raftbook.desk.order_search import LIVE
 from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import is_listed
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS, notional
-from raftbook.errors import NotReadyError
 from raftbook.feed import Feed, Message
 from raftbook.feed.feed import FeedEntry
+from raftbook.history.items import PreventedMatch, prevented_matches
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
-from raftbook.vocabulary.events import Event, OrderEvent, OrderState, Trade, TransferEvent
+from raftbook.vocabulary.events import AccountEvent, Event, OrderEvent, Trade, TransferEvent
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import EventKind, Number, OrderStatus, Reason
+from raftbook.vocabulary.types import EventKind, Number, OrderStatus, Reason, TransferType
 
-_LIVE: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
+_LETTERS: Final = {
+    "strategyId": "j",
+    "strategyType": "J",
+    "preventedMatchId": "v",
+    "preventedQuantity": "A",
+    "expiryReason": "eR",
+}
+"""What a report calls the `shapes.conditional_fields`."""
+
+_Matches = dict[tuple[int, int | None], PreventedMatch]
+"""By the ids of their two orders, in both sequences."""
 
 
 class AccountEvents:
@@ -45,15 +55,12 @@ class AccountEvents:
         self.first_index = feed.index
         self._subscription_id = subscription_id
         self._on_gap = on_gap
-        self._orders = {order.order_id: order for order in feed.exchange.orders(account)}
-        self._accepted: dict[int, int] = {}
+        self._orders = {order.order_id: KnownOrder(order) for order in feed.exchange.orders(account)}
 
-    async def find_acceptances(self, reads: Reads) -> None:
-        """Ask when the orders were accepted that were open already. If the history does not answer, nobody knows."""
-        with contextlib.suppress(NotReadyError):
-            orders = [*self._orders.values()]
-            times = await acceptance_times(reads, orders)
-            self._accepted = {order.order_id: time for order, time in zip(orders, times, strict=True)}
+    async def find_pasts(self, reads: Reads) -> None:
+        """Ask the history about the orders that were open already. Call it before the log goes on."""
+        known = await best_known(reads, [one.order for one in self._orders.values()])
+        self._orders = {one.order.order_id: one for one in known}
 
     def message(self, event: Json) -> Message:
         return {"subscriptionId": self._subscription_id, "event": event}
@@ -80,21 +87,36 @@ class AccountEvents:
     def _events_of(self, entry: FeedEntry, feed: Feed) -> Iterator[Json]:
         instruments = feed.exchange.instruments
         assets: dict[str, None] = {}
-        for event in entry.by_account.get(self.account, ()):
+        time, own = entry.timestamp // MILLISECOND_NS, entry.by_account.get(self.account, ())
+        preventions = _by_orders(prevented_matches(own))
+        for event in own:
             if isinstance(event, OrderEvent | Trade) and is_listed(instrument := instruments[event.symbol]):
-                yield from self._reports(event, instrument)
+                yield from self._reports(event, preventions, instrument)
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
         if entry.may_change_balances(self.account, instruments):
+            for asset, delta in self._transfers(entry.events):
+                yield {"e": "balanceUpdate", "E": time, "a": asset, "d": delta, "T": time}
             assets |= dict.fromkeys(filter(None, self._received(entry.events, instruments)))
         if assets:
-            time = entry.timestamp // MILLISECOND_NS
             balances = [self._balance(asset, feed) for asset in assets]
             yield {"e": "outboundAccountPosition", "E": time, "u": time, "B": balances}
 
-    def _received(self, events: Iterable[Event], instruments: Mapping[str, Instrument]) -> Iterator[str | None]:
-        """The assets that changed by transfers, and by fees that others paid to this account."""
+    def _transfers(self, events: Iterable[Event]) -> Iterator[tuple[str, str]]:
+        """The asset of each transfer of this account, and by how much it changed the balance."""
         for event in events:
-            if isinstance(event, TransferEvent) and self.account in (event.account, event.to_account):
+            if isinstance(event, TransferEvent) and not event.duplicate:
+                amount = number_text(event.amount)
+                if event.account == self.account:
+                    yield event.asset, amount if event.op is TransferType.DEPOSIT else f"-{amount}"
+                if event.to_account == self.account:
+                    yield event.asset, amount
+
+    def _received(self, events: Iterable[Event], instruments: Mapping[str, Instrument]) -> Iterator[str | None]:
+        """The assets that changed by transfers, by credit, and by fees that others paid to this account."""
+        for event in events:
+            if (isinstance(event, TransferEvent) and self.account in (event.account, event.to_account)) or (
+                isinstance(event, AccountEvent) and event.account.account == self.account
+            ):
                 yield event.asset
             elif isinstance(event, Trade) and instruments[event.symbol].fee_account == self.account:
                 yield instruments[event.symbol].quote_asset
@@ -108,49 +130,77 @@ class AccountEvents:
 
     # Orders.
 
-    def _reports(self, event: OrderEvent | Trade, instrument: Instrument) -> Iterator[Json]:
+    def _reports(self, event: OrderEvent | Trade, matches: _Matches, instrument: Instrument) -> Iterator[Json]:
         if isinstance(event, Trade):
             for is_maker in (True, False):
                 if self.account == (event.maker_account if is_maker else event.taker_account):
-                    order = self._traded(event, event.maker_order_id if is_maker else event.taker_order_id)
-                    yield self._report("TRADE", order, event, instrument) | _trade_to_json(event, instrument, is_maker)
+                    known = self._traded(event, event.maker_order_id if is_maker else event.taker_order_id)
+                    yield _report_to_json("TRADE", known, event, instrument) | _trade_to_json(
+                        event, instrument, is_maker
+                    )
         elif not event.duplicate:
-            if event.kind is EventKind.ORDER_ACCEPTED:
-                self._accepted[event.order.order_id] = event.timestamp
-            self._orders[event.order.order_id] = event.order
-            execution = _execution_of(event)
-            if execution is not None:
-                yield self._report(execution, event.order, event, instrument)
+            order_id = event.order.order_id
+            before = self._orders.get(order_id) or KnownOrder(event.order, event.timestamp)
+            known = before.after(event)._replace(order=event.order)
+            if event.kind is EventKind.ORDER_CANCELED:
+                known = known._replace(reason=event.reason)
+            fields: Json = {}
+            if (match := matches.get((order_id, event.prevented_by_order_id))) is not None:
+                known, fields = known.after(match), self._match_to_json(match, order_id, instrument)
+            self._keep(known)
+            if (execution := _execution_of(event)) is not None:
+                yield _report_to_json(execution, known, event, instrument) | fields
 
-    def _traded(self, trade: Trade, order_id: int) -> OrderState:
+    def _traded(self, trade: Trade, order_id: int) -> KnownOrder:
         """The order after this trade."""
-        order = self._orders[order_id]
+        known = self._orders[order_id]
+        order = known.order
         leaves = order.leaves_quantity - trade.quantity
-        order = self._orders[order_id] = msgspec.structs.replace(
+        order = msgspec.structs.replace(
             order,
             status=order.status if leaves else OrderStatus.FILLED,
             filled_quantity=order.filled_quantity + trade.quantity,
             leaves_quantity=leaves,
             notional=order.notional + trade.price * trade.quantity,
         )
-        return order
+        return self._keep(known._replace(order=order))
 
-    def _report(self, execution: str, order: OrderState, event: OrderEvent | Trade, instrument: Instrument) -> Json:
-        accepted_at = self._accepted.get(order.order_id) or event.timestamp
-        if order.status not in _LIVE:
-            del self._orders[order.order_id]
-            self._accepted.pop(order.order_id, None)
-        return _report_to_json(execution, order, event, accepted_at, instrument)
+    def _keep(self, known: KnownOrder) -> KnownOrder:
+        if known.order.status in LIVE:
+            self._orders[known.order.order_id] = known
+        else:
+            del self._orders[known.order.order_id]
+        return known
+
+    def _match_to_json(self, match: PreventedMatch, order_id: int, instrument: Instrument) -> Json:
+        """The fields of a report that are about its prevented match. An order that has lost nothing is still open."""
+        other_id = match.maker_order_id if order_id == match.taker_order_id else match.taker_order_id
+        lost, quantities = match.quantity_of(order_id), instrument.quantity_decimals
+        quantity = min(lost, match.quantity_of(other_id) or self._orders[other_id].order.leaves_quantity)
+        price = match.price or self._orders[match.maker_order_id].order.price or 0
+        return {
+            "B": decimal_text(lost, quantities),
+            "u": shapes.NO_TRADE_GROUP,
+            "U": other_id,
+            "Cs": match.symbol,
+            "pl": decimal_text(quantity, quantities),
+            "pL": decimal_text(price, instrument.price_decimals),
+            "pY": notional(instrument, price * quantity),
+        }
 
 
-def _report_to_json(
-    execution: str, order: OrderState, event: OrderEvent | Trade, accepted_at: int, instrument: Instrument
-) -> Json:
+def _by_orders(matches: Iterable[PreventedMatch]) -> _Matches:
+    found: _Matches = {}
+    for match in matches:
+        found[match.taker_order_id, match.maker_order_id] = found[match.maker_order_id, match.taker_order_id] = match
+    return found
+
+
+def _report_to_json(execution: str, known: KnownOrder, event: OrderEvent | Trade, instrument: Instrument) -> Json:
     """An `executionReport`, as it is without a trade."""
-    prices, quantities = instrument.price_decimals, instrument.quantity_decimals
-    time, accepted = event.timestamp // MILLISECOND_NS, accepted_at // MILLISECOND_NS
-    no_notional = notional(instrument, 0)
-    return {
+    order, prices, quantities = known.order, instrument.price_decimals, instrument.quantity_decimals
+    time = event.timestamp // MILLISECOND_NS
+    report: Json = {
         "e": "executionReport",
         "E": time,
         "s": order.symbol,
@@ -158,14 +208,14 @@ def _report_to_json(
         "S": shapes.SIDES[order.side],
         "o": shapes.order_type(order),
         "f": shapes.TIMES_IN_FORCE[order.time_in_force],
-        "q": decimal_text(order.quantity, quantities),
+        "q": decimal_text(order.quantity + known.decrement, quantities),
         "p": decimal_text(order.price or 0, prices),
         "P": decimal_text(order.stop_price or 0, prices),
         "F": decimal_text(order.display_quantity or 0, quantities),
         "g": -1,
         "C": order.client_order_id if execution == "CANCELED" else "",
         "x": execution,
-        "X": shapes.order_status(order, event.reason if isinstance(event, OrderEvent) else None),
+        "X": shapes.order_status(order, known.reason),
         "r": "NONE",
         "i": order.order_id,
         "l": decimal_text(0, quantities),
@@ -179,24 +229,26 @@ def _report_to_json(
         "w": order.status is OrderStatus.OPEN,
         "m": False,
         "M": False,
-        "O": accepted,
+        "O": known.accepted_at // MILLISECOND_NS,
         "Z": notional(instrument, order.notional),
-        "Y": no_notional,
-        "Q": no_notional,
-        "W": accepted,
+        "Y": notional(instrument, 0),
+        "Q": shapes.quote_quantity(order, instrument),
         "V": shapes.PREVENTIONS[order.self_trade_prevention],
     }
+    if shapes.is_working(known):
+        report["W"] = shapes.working_time(known)
+    return report | {_LETTERS[name]: value for name, value in shapes.conditional_fields(known, instrument).items()}
 
 
 def _execution_of(event: OrderEvent) -> str | None:
     """What happened, or None if the client is not told."""
     if event.kind is EventKind.ORDER_ACCEPTED:
         return "NEW"
+    if event.reason is Reason.SELF_TRADE:
+        return "TRADE_PREVENTION"
     if event.kind is EventKind.ORDER_CANCELED:
         return "CANCELED" if shapes.order_status(event.order, event.reason) == "CANCELED" else "EXPIRED"
-    if event.kind is EventKind.ORDER_TRIGGERED or event.reason is Reason.ICEBERG_REFRESH:
-        return None
-    return "REPLACED"
+    return "REPLACED" if event.kind is EventKind.ORDER_REPLACED else None
 
 
 def _trade_to_json(trade: Trade, instrument: Instrument, is_maker: bool) -> Json:

@@ -190,7 +190,7 @@ class ApiSession(MessageSession):
         self._subscription_count += 1
         events = AccountEvents(signer.account, subscription_id, reads.feed, start_again)
         self._listening[subscription_id] = _Listening(events, signer, is_by_logon)
-        await events.find_acceptances(reads)
+        await events.find_pasts(reads)
 
         def begin() -> None:
             if subscription_id not in self._listening or not socket.is_open:

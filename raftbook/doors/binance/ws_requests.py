@@ -96,6 +96,12 @@ class OpenRequests:
         known = REQUESTS_BY_NAME.get(method_of(message))
         if known is None or not (known is _PLACE or known is _CANCEL) or self._unbegun_count > 0:
             return False
+        try:
+            given = texts_of(message.params)
+        except BinanceError:
+            return False
+        if "cancelRestrictions" in given:  # It takes two steps.
+            return False
         shows_limits: bool | None = None
         try:
             exchange = self._exchange
@@ -103,10 +109,9 @@ class OpenRequests:
                 exchange = self._exchange = self._backend.reads.state.exchange
                 self._now = self._backend.reads.log_time_now
             caller = self._backend.desk.admit(self._address)
-            given = texts_of(message.params)
             shows_limits = shows_limits_in(given)
             call = self._backend.call(known, given, caller, self.signer(caller, given, known.role, self._now))
-            submission = read_order(call, exchange) if known is _PLACE else read_cancel(call, exchange)
+            submission: Submission = read_order(call, exchange) if known is _PLACE else read_cancel(call, exchange)
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(message_id, error, shows_limits)
             return True
@@ -172,13 +177,13 @@ class OpenRequests:
             return
         result = order.submission.answer(execution)
         if result is None:
-            self._run(self._answer_copy(order, execution))
+            self._run(self._answer_from_history(order, execution))
         else:
             self.say(order.message_id, _Raw(result), order.shows_limits)
 
-    async def _answer_copy(self, order: _Order, execution: Execution) -> None:
+    async def _answer_from_history(self, order: _Order, execution: Execution) -> None:
         try:
-            result = await order.submission.answer_to_copy(execution)
+            result = await order.submission.answer_from_history(execution)
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(order.message_id, error, order.shows_limits)
         else:

@@ -22,6 +22,7 @@ from raftbook.doors.binance.common.errors import (
     UNAVAILABLE,
     UNREAD,
     BinanceError,
+    Fault,
 )
 from raftbook.engine.exchange import Exchange
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
@@ -46,9 +47,11 @@ _LATEST: Final = MAX_INTEGER // 2
 class Signer:
     """Who sent a request. `account` is the one that its key is for."""
 
-    def __init__(self, caller: Caller, account: str, not_after: int | None, order_id: str) -> None:
+    def __init__(self, caller: Caller, account: str, sent_at: int, not_after: int | None, order_id: str) -> None:
         self.caller = caller
         self.account = account
+        self.sent_at = sent_at
+        """In ns, by the client's clock."""
         self.not_after = not_after
         """In ns. The request is not valid any more after this log time."""
         self.order_id = order_id
@@ -105,6 +108,10 @@ class Call:
         return self.desk.reads
 
     @property
+    def is_strict(self) -> bool:
+        return self.desk.reads.config.binance.strict
+
+    @property
     def known_signer(self) -> Signer:
         """Of a request that needs a key."""
         assert self.signer is not None, "the request is declared without a role"
@@ -136,11 +143,12 @@ Handler = Callable[[Call], Awaitable[object]]
 
 
 class Parameter(NamedTuple):
-    """`read` makes the value of a text. It raises ValueError if the text is not valid."""
+    """`read` makes the value of a text. If it raises ValueError, the request is answered with `fault`."""
 
     read: Callable[[str], Any]
     default: Any = None
     is_required: bool = False
+    fault: Fault = MALFORMED
 
 
 @final
@@ -173,7 +181,7 @@ class Request:
             try:
                 values[name] = parameter.read(text)
             except ValueError:
-                raise BinanceError(NOT_REQUIRED if parameter is NOT_OFFERED else MALFORMED, name) from None
+                raise BinanceError(parameter.fault if text else MALFORMED, name) from None
         for name in self._required:
             if name not in given:
                 raise BinanceError(MALFORMED, name)
@@ -275,5 +283,5 @@ NUMBER: Final = Parameter(whole_number)
 AMOUNT: Final = Parameter(number)
 START_TIME: Final = Parameter(_first_time)
 END_TIME: Final = Parameter(_last_time)
-NOT_OFFERED: Final = Parameter(word_of({}))
+NOT_OFFERED: Final = Parameter(word_of({}), fault=NOT_REQUIRED)
 """Binance has such a parameter, and raftbook cannot do what it says."""

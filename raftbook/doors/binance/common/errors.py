@@ -1,4 +1,4 @@
-"""Errors with Binance's codes. Clients compare the texts, so they are Binance's too, word for word."""
+"""Errors with Binance's codes. Clients compare the texts, so they are Binance's too, where it has one."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from raftbook.errors import RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.problems import problem_of, unexpected
-from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.commands import Command, ReplaceOrder
 from raftbook.vocabulary.types import Reason
 
 
@@ -36,10 +36,18 @@ class BinanceError(Exception):
 
 INTERNAL: Final = Fault(500, -1000, "An unknown error occurred while processing the request.")
 UNSUPPORTED: Final = Fault(404, -1020, "This operation is not supported.")
+ILLEGAL_ID: Final = Fault(
+    400, -1100, "Illegal characters found in parameter '{}'; legal range is '^[a-zA-Z0-9._:/-]{{1,36}}$'."
+)
 REPEATED: Final = Fault(400, -1101, "Duplicate values for a parameter detected.")
 MALFORMED: Final = Fault(400, -1102, "Mandatory parameter '{}' was not sent, was empty/null, or malformed.")
 UNREAD: Final = Fault(400, -1104, "Not all sent parameters were read.")
 NOT_REQUIRED: Final = Fault(400, -1106, "Parameter '{}' sent when not required.")
+INVALID_TIME_IN_FORCE: Final = Fault(400, -1115, "Invalid timeInForce.")
+INVALID_TYPE: Final = Fault(400, -1116, "Invalid orderType.")
+INVALID_SIDE: Final = Fault(400, -1117, "Invalid side.")
+INVALID_RESTRICTIONS: Final = Fault(400, -1145, "Invalid cancelRestrictions")
+INVALID_PREVENTION: Final = Fault(400, -1013, "This symbol does not allow the specified self-trade prevention mode.")
 INVALID_INTERVAL: Final = Fault(400, -1120, "Invalid interval.")
 INVALID_SYMBOL: Final = Fault(400, -1121, "Invalid symbol.")
 INVALID_STATUS: Final = Fault(400, -1122, "Invalid symbolStatus.")
@@ -53,6 +61,9 @@ LATE: Final = Fault(400, -1021, "Timestamp for this request is outside of the re
 EARLY: Final = Fault(400, -1021, "Timestamp for this request was 1000ms ahead of the server's time.")
 WRONG_SIGNATURE: Final = Fault(400, -1022, "Signature for this request is not valid.")
 NOT_CANCELED: Final = Fault(400, -2011, "Unknown order sent.")
+RESTRICTED: Final = Fault(400, -2011, "Order was not canceled due to cancel restrictions.")
+DUPLICATE: Final = Fault(400, -2010, "Duplicate order sent.")
+ARCHIVED: Final = Fault(400, -2026, "The order is archived, and its amendments are not known any more.")
 UNKNOWN_ORDER: Final = Fault(400, -2013, "Order does not exist.")
 BAD_KEY: Final = Fault(401, -2014, "API-key format invalid.")
 REFUSED_KEY: Final = Fault(401, -2015, "Invalid API-key, IP, or permissions for action.")
@@ -60,6 +71,9 @@ REPLACED_PARTLY: Final = Fault(409, -2021, "Order cancel-replace partially faile
 NOT_REPLACED: Final = Fault(400, -2022, "Order cancel-replace failed.")
 NOT_LOWERED: Final = Fault(400, -2038, "Order amend (quantity increase) is not supported.")
 NOT_CHANGED: Final = Fault(400, -2038, "The requested action would change no state; rejecting.")
+KEEPS_ITS_ID: Final = Fault(
+    400, -2038, "An amended order keeps its client order id; send that as newClientOrderId, or none."
+)
 
 _BUSY: Final = Fault(429, -1003, "Too many requests queued.")
 UNAVAILABLE: Final = Fault(503, -1001, "Internal error; unable to process your request. Please try again.")
@@ -109,16 +123,35 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.INSTRUMENT_HALTED: _NO_MARKET,
     Reason.INSTRUMENT_CLOSED: _NO_MARKET,
     Reason.INSTRUMENT_IN_AUCTION: _NO_MARKET,
-    Reason.DUPLICATE_CLIENT_ORDER_ID: Fault(400, -2010, "Duplicate order sent."),
+    Reason.DUPLICATE_CLIENT_ORDER_ID: DUPLICATE,
+    Reason.WOULD_TRIGGER: Fault(400, -2010, "Order would trigger immediately."),
     Reason.ACCOUNT_BLOCKED: Fault(400, -2010, "This action is disabled on this account."),
 }
 """By the `code` of an operating failure, or by the reason for which the exchange refused a command."""
 
 
-def fault_of_refusal(rejection: Rejection) -> Fault:
+_PRECISION: Final = 8
+"""Binance refuses more decimals before it looks at its filters. Here, an instrument can allow more."""
+_NUMBERS: Final[Mapping[str, Mapping[str, str]]] = {
+    Reason.PRICE_TOO_PRECISE: {"price": "price", "stop_price": "stopPrice"},
+    Reason.QUANTITY_TOO_PRECISE: {"quantity": "quantity", "display_quantity": "icebergQty", "spend": "quoteOrderQty"},
+}
+"""The fields of a command that such a refusal can be about, with the names of their parameters."""
+
+
+def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fault:
     """What Binance calls this refusal of the exchange. One that it does not know keeps raftbook's own words."""
-    reason = rejection.reason
-    return _FAULTS.get(reason) or Fault(409, INTERNAL.code, rejection.detail or reason.replace("_", " "))
+    for field, parameter in _NUMBERS.get(reason, {}).items():
+        number = getattr(command, field, None)
+        if number is not None and (field == "spend" or number.to_units(_PRECISION) is None):  # `spend` has no filter.
+            name = "newQty" if isinstance(command, ReplaceOrder) else parameter
+            return Fault(400, -1111, f"Parameter '{name}' has too much precision.")
+    return _FAULTS.get(reason) or Fault(409, INTERNAL.code, detail or reason.replace("_", " "))
+
+
+def needs_level(what: str, level: int) -> Fault:
+    fix = "when all nodes run this release, raise it with `raftbook cluster upgrade`"
+    return Fault(400, UNSUPPORTED.code, f"{what} needs feature level {level}; {fix}.")
 
 
 def fault_of(error: Exception) -> Fault:

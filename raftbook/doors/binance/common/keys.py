@@ -1,7 +1,7 @@
 """Who sends a signed request. It names the API key by its id, and its parameters are signed with the key's secret.
 
 A signature covers the parameters alone, so it is valid at every node. A copy of an order is recognized by its client
-order id: an order without one gets an id that is made from the signature.
+order id: an order without one gets an id that is made from the signature, unless the API is strict.
 """
 
 from __future__ import annotations
@@ -70,11 +70,11 @@ class Signatures:
         needs_id = _has_unnamed_order(given)
         if signed is None:
             signed = _sorted_parameters(given) if needs_id or record is not None else b""
-        not_after = self._take_times(given, now)
+        times = self._take_times(given, now)
         # If no keys are required, the signature can be anything, so the parameters must tell two orders apart.
         proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
         order_id = urlsafe_b64encode(sha256(proof).digest())[:22].decode() if needs_id else ""
-        return _signed_in(caller, record, key, not_after, order_id)
+        return _signed_in(caller, record, key, times, order_id)
 
     def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role, now: int) -> Signer:
         """As `signer`, for a request without signature on a connection that has logged on with this key."""
@@ -103,14 +103,14 @@ class Signatures:
             raise BinanceError(REFUSED_KEY)
         return record
 
-    def _take_times(self, given: dict[str, str], now: int) -> int | None:
-        """Until when the request is valid. None if it has no timestamp."""
+    def _take_times(self, given: dict[str, str], now: int) -> tuple[int, int | None]:
+        """When the request was sent, and until when it is valid. Without a timestamp, that is `now` and None."""
         given.pop("signature", None)
         given.pop("apiKey", None)
         window_ns = _read_window(given.pop("recvWindow", None))
         text = given.pop("timestamp", None)
         if text is None:
-            return None
+            return now, None
         try:
             timestamp = read_time(text)
         except ValueError:
@@ -119,7 +119,7 @@ class Signatures:
             raise BinanceError(EARLY)
         if timestamp + window_ns < now:
             raise BinanceError(LATE)
-        return timestamp + window_ns
+        return timestamp, timestamp + window_ns
 
     def _checked(self, record: KeyRecord, signed: bytes, signature: str) -> bytes:
         """The bytes of the signature, which is valid."""
@@ -143,10 +143,12 @@ def _sorted_parameters(given: dict[str, str]) -> bytes:
     return "&".join([f"{name}={given[name]}" for name in sorted(given) if name != "signature"]).encode()
 
 
-def _signed_in(caller: Caller, record: KeyRecord | None, key: str, not_after: int | None, order_id: str) -> Signer:
+def _signed_in(
+    caller: Caller, record: KeyRecord | None, key: str, times: tuple[int, int | None], order_id: str
+) -> Signer:
     if record is not None:
         caller.sign_in(record)
-    return Signer(caller, key if record is None else record.accounts[0], not_after, order_id)
+    return Signer(caller, key if record is None else record.accounts[0], times[0], times[1], order_id)
 
 
 def _read_window(text: str | None) -> int:

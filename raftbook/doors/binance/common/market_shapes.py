@@ -63,7 +63,7 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus, *, has_per
         "pegInstructionsAllowed": False,
         "isSpotTradingAllowed": True,
         "isMarginTradingAllowed": False,
-        "filters": _filters(instrument),
+        "filters": filters_to_json(instrument),
         "permissions": [],
         "permissionSets": [["SPOT"]] if has_permission_sets else [],
         "defaultSelfTradePreventionMode": PREVENTIONS[instrument.self_trade_prevention],
@@ -71,7 +71,7 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus, *, has_per
     }
 
 
-def _filters(instrument: Instrument) -> list[Json]:
+def filters_to_json(instrument: Instrument) -> list[Json]:
     """The price's comes first, and both of the notional are never missing: some clients rely on each."""
     prices, quantities = instrument.price_decimals, instrument.quantity_decimals
     tick, lot = decimal_text(instrument.tick_size, prices), decimal_text(instrument.lot_size, quantities)

@@ -1,6 +1,8 @@
 """The answers to new orders and cancels as JSON text, straight from the bytes that events have of an order.
 
-They begin with the fields of `shapes.order_to_json`. Making the order, that document and its JSON takes much longer.
+They are those of `shapes.placed_to_json` and `shapes.canceled_to_json`, which take much longer. Only *plain* orders
+are written here: those without a stop price, a display quantity or a later field. An order that has expired, or has
+met an own order, needs the document too.
 """
 
 from __future__ import annotations
@@ -23,12 +25,17 @@ def _words(name: str, words: Mapping[Any, str]) -> dict[int, bytes]:
     return {int(value): f'","{name}":"{word}'.encode() for value, word in words.items()}
 
 
+_NIL: Final = 0xC0
 _TIMES_IN_FORCE: Final = _words("timeInForce", shapes.TIMES_IN_FORCE)
 _TYPES: Final = _words("type", shapes.ORDER_TYPES)
 _POST_ONLY: Final = _words("type", {0: shapes.POST_ONLY})[0]
 _SIDES: Final = _words("side", shapes.SIDES)
 _PREVENTIONS: Final = _words("selfTradePreventionMode", shapes.PREVENTIONS)
 _MILLISECOND_NS: Final[i64] = shapes.MILLISECOND_NS
+
+
+def order_id_in(order: bytes) -> i64:
+    return integer_at(order, field_at(order, 0))
 
 
 def acknowledged_text(order: bytes, time: i64, instrument: Instrument) -> bytes:
@@ -39,11 +46,12 @@ def acknowledged_text(order: bytes, time: i64, instrument: Instrument) -> bytes:
     return out.getvalue()
 
 
-def placed_text(order: bytes, reason: str | None, time: i64, fills: list[Json] | None, instrument: Instrument) -> bytes:
-    """`reason` is why the order was canceled, if it was."""
+def placed_text(order: bytes, time: i64, fills: list[Json] | None, instrument: Instrument) -> bytes | None:
+    """None if the order is not plain."""
     out = BytesWriter()
     _write_names(out, order, None, instrument)
-    _write_terms(out, order, reason, instrument)
+    if not _write_terms(out, order, instrument):
+        return None
     _write_time(out, time)
     out.write(b',"workingTime":')
     write_whole(out, time // _MILLISECOND_NS)
@@ -54,11 +62,12 @@ def placed_text(order: bytes, reason: str | None, time: i64, fills: list[Json] |
     return out.getvalue()
 
 
-def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrument) -> bytes:
-    """`name` is the client's id for the cancel."""
+def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrument) -> bytes | None:
+    """`name` is the client's id for the cancel. None if the order is not plain."""
     out = BytesWriter()
     _write_names(out, order, name, instrument)
-    _write_terms(out, order, None, instrument)
+    if not _write_terms(out, order, instrument):
+        return None
     out.write(b'","origClientOrderId":"')
     out.write(_client_order_id(order))
     _write_time(out, time)
@@ -73,13 +82,13 @@ def _write_names(out: BytesWriter, order: bytes, name: str | None, instrument: I
     out.write(b'{"symbol":"')
     out.write(instrument.symbol.encode())
     out.write(b'","orderId":')
-    write_whole(out, integer_at(order, field_at(order, 0)))
+    write_whole(out, order_id_in(order))
     out.write(b',"orderListId":-1,"clientOrderId":"')
     out.write(_client_order_id(order) if name is None else escaped(name.encode()))
 
 
-def _write_terms(out: BytesWriter, order: bytes, reason: str | None, instrument: Instrument) -> None:
-    """Reads the fields in the order of OrderState."""
+def _write_terms(out: BytesWriter, order: bytes, instrument: Instrument) -> bool:
+    """Reads the fields in the order of OrderState. Returns whether the order is plain."""
     prices: i64 = instrument.price_decimals
     quantities: i64 = instrument.quantity_decimals
     side_at = field_at(order, 4)  # After the ids, the account and the symbol. Each of the next four has one byte.
@@ -95,6 +104,8 @@ def _write_terms(out: BytesWriter, order: bytes, reason: str | None, instrument:
     notional_at = after_fields(order, filled_at, 2)  # After what is left.
     status_at = after_fields(order, notional_at, 1)
     prevention_at = after_fields(order, status_at, 5)  # After the stop price, two quantities and the expire time.
+    if order[status_at + 1] != _NIL or order[status_at + 2] != _NIL or prevention_at + 1 != len(order):
+        return False
     filled = integer_at(order, filled_at)
     out.write(b'","price":"')
     write_decimal(out, max(0, integer_at(order, price_at)), prices)
@@ -107,11 +118,12 @@ def _write_terms(out: BytesWriter, order: bytes, reason: str | None, instrument:
     out.write(b'","cummulativeQuoteQty":"')
     write_decimal(out, integer_at(order, notional_at), prices + quantities)
     out.write(b'","status":"')
-    out.write(shapes.status_word(order[status_at], filled, reason).encode())
+    out.write(shapes.status_word(order[status_at], filled, None).encode())
     out.write(_TIMES_IN_FORCE[time_in_force])
     out.write(_POST_ONLY if post_only == TRUE else _TYPES[order_type])
     out.write(_SIDES[side])
     out.write(_PREVENTIONS[order[prevention_at]])
+    return True
 
 
 def _write_time(out: BytesWriter, time: i64) -> None:

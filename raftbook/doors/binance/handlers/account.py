@@ -1,17 +1,14 @@
-"""Handlers of the requests that ask what an account has: orders, trades, money, and what it pays."""
+"""Handlers of the requests that ask what an account has: trades, money, and what it pays."""
 
 from __future__ import annotations
 
 import sys
 import zlib
-from collections.abc import Collection, Sequence
 from typing import Final
 
-from raftbook.desk.order_pasts import KnownOrder, acceptance_times, ended_orders, known_orders
-from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
-from raftbook.doors.binance.common import shapes
-from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
-from raftbook.doors.binance.common.errors import MALFORMED, UNKNOWN_ORDER, BinanceError
+from raftbook.desk.order_pasts import if_answered, last_change
+from raftbook.doors.binance.common import market_shapes, shapes
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.doors.binance.common.rate_limits import key_limits
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.handlers.market import find_trades, named_instruments
@@ -23,78 +20,14 @@ from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, AccountStatus, OrderStatus, Side
+from raftbook.vocabulary.types import AccountStatus, Side
 
 _COMMISSIONS_IN_ONE: Final = 100
 """`makerCommission` is in hundredths of a percent, and fees are in ten-thousandths."""
-
-
-# --- Orders -----------------------------------------------------------------------------------------------------------
-
-
-async def order(call: Call) -> Json:
-    return shapes.known_order_to_json(await find_order(call), call.instrument())
-
-
-async def find_order(call: Call) -> KnownOrder:
-    """The order that the request names. If the exchange has forgotten it, the history knows it by its `orderId`."""
-    instrument, account = call.instrument(), call.known_signer.account
-    order_id, client_order_id = call.values["orderId"], call.values["origClientOrderId"]
-    exchange = call.reads.state.exchange
-    if order_id is not None:
-        found = exchange.order(order_id)
-    elif client_order_id is not None:
-        found = exchange.order_by_client_id(account, client_order_id)
-    else:
-        raise BinanceError(MALFORMED, "orderId")
-    if found is not None:
-        known = await known_orders(call.reads, [found])
-    else:
-        known = [] if order_id is None else await ended_orders(call.reads, account, [order_id])
-    if not known or not is_named(known[0].order, instrument.symbol, account, client_order_id):
-        raise BinanceError(UNKNOWN_ORDER)
-    return known[0]
-
-
-def is_named(order: OrderState, symbol: str, account: str, client_order_id: str | None) -> bool:
-    """Whether a request that names an order means this one."""
-    return order.symbol == symbol and order.account == account and client_order_id in (None, order.client_order_id)
-
-
-async def open_orders(call: Call) -> Items:
-    instruments = call.reads.state.exchange.instruments
-    symbol = None if call.values["symbol"] is None else call.instrument().symbol
-    found = [one for one in await _find(call, symbol, LIVE) if is_listed(instruments[one.symbol])]
-    return _written(call, await known_orders(call.reads, found))
-
-
-async def all_orders(call: Call) -> Items:
-    """By rising id: from `orderId` or `startTime` on, or else the latest."""
-    symbol, values = call.instrument().symbol, call.values
-    from_id, from_time, to_time = values["orderId"], values["startTime"], values["endTime"]
-    found = await _find(call, symbol, tuple(OrderStatus), from_id or 0)
-    if from_time is not None or to_time is not None:
-        first, end = from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
-        times = await acceptance_times(call.reads, found)
-        found = [one for one, time in zip(found, times, strict=True) if first <= time < end]
-    limit = values["limit"]
-    page = found[-limit:] if from_id is None and from_time is None else found[:limit]
-    return _written(call, await known_orders(call.reads, page))
-
-
-async def _find(
-    call: Call, symbol: str | None, statuses: Collection[OrderStatus], from_order_id: int = 0
-) -> list[OrderState]:
-    """The orders of the account, by rising id."""
-    exchange = call.reads.state.exchange
-    conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
-    async with call.desk.reading(call.caller, known_count(exchange, conditions)):
-        return await find_orders(call.reads.state.exchange, conditions, sys.maxsize, call.desk.slices.turn)
-
-
-def _written(call: Call, orders: Sequence[KnownOrder]) -> Items:
-    instruments = call.reads.state.exchange.instruments
-    return Items(orders, lambda known: shapes.known_order_to_json(known, instruments[known.order.symbol]))
+_PATIENCE_S: Final = 0.5
+"""How long the balances wait for the history to say when they changed."""
+_MOST_OPEN_ORDERS: Final = 1_000
+"""If an account has more, it takes too long to find their last change."""
 
 
 # --- Trades -----------------------------------------------------------------------------------------------------------
@@ -123,6 +56,12 @@ def _trade(answer: Answer, instrument: Instrument) -> Json:
     }
 
 
+async def allocations(call: Call) -> list[Json]:
+    """Only orders that were routed to other books have allocations, and raftbook routes none."""
+    call.instrument()
+    return []
+
+
 async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[Json]:
     question = Find("fills", sys.maxsize, accounts=(order.account,), order_id=order.order_id)
     found = (await call.reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
@@ -141,6 +80,7 @@ async def account(call: Call) -> Json:
     highest = Fees(max((one.maker for one in fees), default=0), max((one.taker for one in fees), default=0))
     is_active = exchange.account_record(name).status is AccountStatus.ACTIVE
     balances = {record.asset: record for record in exchange.balances(name)}
+    changed_at = await _changed_at(call)
     return {
         "makerCommission": -(-highest.maker // _COMMISSIONS_IN_ONE),
         "takerCommission": -(-highest.taker // _COMMISSIONS_IN_ONE),
@@ -153,7 +93,7 @@ async def account(call: Call) -> Json:
         "brokered": False,
         "requireSelfTradePrevention": False,
         "preventSor": False,
-        "updateTime": exchange.time // MILLISECOND_NS,
+        "updateTime": changed_at // MILLISECOND_NS,
         "accountType": "SPOT",
         "balances": [
             {
@@ -167,6 +107,19 @@ async def account(call: Call) -> Json:
         "permissions": ["SPOT"],
         "uid": zlib.crc32(name.encode()),
     }
+
+
+async def _changed_at(call: Call) -> int:
+    """When the account last changed. If the history cannot tell, it is the time of the last entry of the log."""
+    reads, name = call.reads, call.known_signer.account
+    exchange = reads.state.exchange
+    now = exchange.time
+    if any(instrument.fee_account == name for instrument in exchange.instruments.values()):
+        return now  # The history does not find trades by who gets their fees.
+    if len(exchange.registry.open_orders(name)) > _MOST_OPEN_ORDERS:
+        return now
+    found = await if_answered(reads, lambda: last_change(reads, name), _PATIENCE_S)
+    return now if found is None else found
 
 
 async def commission(call: Call) -> Json:
@@ -191,14 +144,18 @@ def fees_of(call: Call, instrument: Instrument) -> Fees:
     return settlement.fees_of(call.known_signer.account)
 
 
-# --- Limits and lists -------------------------------------------------------------------------------------------------
+# --- Limits ----------------------------------------------------------------------------------------------------------
+
+
+async def filters(call: Call) -> Json:
+    """All accounts have the same."""
+    return {
+        "exchangeFilters": [],
+        "symbolFilters": market_shapes.filters_to_json(call.instrument()),
+        "assetFilters": [],
+    }
 
 
 async def order_counts(call: Call) -> list[Json]:
     """How many orders the account has sent to this node."""
     return key_limits(call.caller, call.order_counts.of(call.known_signer.account))
-
-
-async def order_lists(_: Call) -> list[Json]:
-    """There are no lists of orders."""
-    return []

@@ -20,8 +20,25 @@ from raftbook.doors.binance.common.calls import (
     up_to,
     word_of,
 )
+from raftbook.doors.binance.common.errors import (
+    ILLEGAL_ID,
+    INVALID_PREVENTION,
+    INVALID_RESTRICTIONS,
+    INVALID_SIDE,
+    INVALID_TIME_IN_FORCE,
+    INVALID_TYPE,
+)
 from raftbook.doors.binance.common.shapes import PREVENTIONS, SIDES
-from raftbook.doors.binance.handlers import account, klines, market, orders, tickers
+from raftbook.doors.binance.handlers import (
+    account,
+    klines,
+    market,
+    new_orders,
+    order_changes,
+    order_reads,
+    orders,
+    tickers,
+)
 from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, Role, TimeInForce
 
 _KLINES: Final = {
@@ -39,12 +56,15 @@ _SYMBOLS: Final = {**_SYMBOL, "symbol": TEXT, "symbols": TEXTS}
 _TICKERS: Final = {**_SYMBOLS, "type": matching("FULL|MINI")}
 
 _KNOWN_NAME: Final = matching(CLIENT_ORDER_ID_PATTERN.pattern)
-_CLIENT_ORDER_ID: Final = matching(r"[A-Za-z0-9._:/\-]{1,36}")
+_CLIENT_ORDER_ID: Final = matching(r"[A-Za-z0-9._:/\-]{1,36}")._replace(fault=ILLEGAL_ID)
+_RESTRICTIONS: Final = Parameter(word_of(order_changes.RESTRICTIONS), fault=INVALID_RESTRICTIONS)
 _ORDER: Final = {
     "symbol": REQUIRED,
-    "side": Parameter(word_of({word: side for side, word in SIDES.items()}), is_required=True),
-    "type": Parameter(word_of(orders.KINDS), is_required=True),
-    "timeInForce": Parameter(word_of({word: TimeInForce[word] for word in ("GTC", "IOC", "FOK")})),
+    "side": Parameter(word_of({word: side for side, word in SIDES.items()}), is_required=True, fault=INVALID_SIDE),
+    "type": Parameter(word_of(new_orders.KINDS), is_required=True, fault=INVALID_TYPE),
+    "timeInForce": Parameter(
+        word_of({word: TimeInForce[word] for word in ("GTC", "IOC", "FOK")}), fault=INVALID_TIME_IN_FORCE
+    ),
     "quantity": AMOUNT,
     "quoteOrderQty": AMOUNT,
     "price": AMOUNT,
@@ -52,7 +72,9 @@ _ORDER: Final = {
     "icebergQty": AMOUNT,
     "newClientOrderId": _CLIENT_ORDER_ID,
     "newOrderRespType": matching("ACK|RESULT|FULL"),
-    "selfTradePreventionMode": Parameter(word_of({word: mode for mode, word in PREVENTIONS.items()})),
+    "selfTradePreventionMode": Parameter(
+        word_of({word: mode for mode, word in PREVENTIONS.items()}), fault=INVALID_PREVENTION
+    ),
     "strategyId": NUMBER,
     "strategyType": NUMBER,
     **dict.fromkeys(("trailingDelta", "pegPriceType", "pegOffsetType", "pegOffsetValue"), NOT_OFFERED),
@@ -103,48 +125,77 @@ REQUESTS: Final = (
     Request(
         "DELETE /api/v3/order",
         "order.cancel",
-        orders.cancel,
+        order_changes.cancel,
         Role.TRADE,
         **_NAMED_ORDER,
         newClientOrderId=_CLIENT_ORDER_ID,
-        cancelRestrictions=NOT_OFFERED,
+        cancelRestrictions=_RESTRICTIONS,
     ),
-    Request("DELETE /api/v3/openOrders", "openOrders.cancelAll", orders.cancel_all, Role.TRADE, symbol=REQUIRED),
+    Request("DELETE /api/v3/openOrders", "openOrders.cancelAll", order_changes.cancel_all, Role.TRADE, symbol=REQUIRED),
     Request(
         "POST /api/v3/order/cancelReplace",
         "order.cancelReplace",
-        orders.cancel_replace,
+        order_changes.cancel_replace,
         Role.TRADE,
         **_ORDER,
         cancelReplaceMode=matching("STOP_ON_FAILURE|ALLOW_FAILURE")._replace(is_required=True),
         cancelOrderId=NUMBER,
         cancelOrigClientOrderId=_KNOWN_NAME,
         cancelNewClientOrderId=_CLIENT_ORDER_ID,
-        cancelRestrictions=NOT_OFFERED,
+        cancelRestrictions=_RESTRICTIONS,
         orderRateLimitExceededMode=matching("DO_NOTHING|CANCEL_ONLY"),
     ),
     Request(
         "PUT /api/v3/order/amend/keepPriority",
         "order.amend.keepPriority",
-        orders.amend,
+        order_changes.amend,
         Role.TRADE,
         **_NAMED_ORDER,
         newQty=AMOUNT._replace(is_required=True),
-        newClientOrderId=NOT_OFFERED,
+        newClientOrderId=_KNOWN_NAME,
     ),
-    Request("GET /api/v3/order", "order.status", account.order, Role.READ, **_NAMED_ORDER),
-    Request("GET /api/v3/openOrders", "openOrders.status", account.open_orders, Role.READ, symbol=TEXT),
-    Request("GET /api/v3/allOrders", "allOrders", account.all_orders, Role.READ, **_PAGE, orderId=NUMBER),
+    Request("GET /api/v3/order", "order.status", order_reads.order, Role.READ, **_NAMED_ORDER),
+    Request("GET /api/v3/openOrders", "openOrders.status", order_reads.open_orders, Role.READ, symbol=TEXT),
+    Request("GET /api/v3/allOrders", "allOrders", order_reads.all_orders, Role.READ, **_PAGE, orderId=NUMBER),
     Request("GET /api/v3/myTrades", "myTrades", account.trades, Role.READ, **_PAGE, orderId=NUMBER, fromId=NUMBER),
+    Request(
+        "GET /api/v3/order/amendments",
+        "order.amendments",
+        order_reads.amendments,
+        Role.READ,
+        **_TRADES,
+        orderId=NUMBER._replace(is_required=True),
+        fromExecutionId=NUMBER,
+    ),
+    Request(
+        "GET /api/v3/myPreventedMatches",
+        "myPreventedMatches",
+        order_reads.prevented_matches,
+        Role.READ,
+        **_TRADES,
+        preventedMatchId=NUMBER,
+        orderId=NUMBER,
+        fromPreventedMatchId=NUMBER,
+    ),
+    Request(
+        "GET /api/v3/myAllocations",
+        "myAllocations",
+        account.allocations,
+        Role.READ,
+        **_PAGE,
+        orderId=NUMBER,
+        fromAllocationId=NUMBER,
+    ),
+    Request("GET /api/v3/myFilters", "myFilters", account.filters, Role.READ, symbol=REQUIRED),
     Request("GET /api/v3/account", "account.status", account.account, Role.READ, omitZeroBalances=FLAG),
     Request("GET /api/v3/account/commission", "account.commission", account.commission, Role.READ, symbol=REQUIRED),
     Request("GET /sapi/v1/asset/tradeFee", "", account.trade_fees, Role.READ, symbol=TEXT),
     Request("GET /api/v3/rateLimit/order", "account.rateLimits.orders", account.order_counts, Role.READ),
-    Request("GET /api/v3/openOrderList", "openOrderLists.status", account.order_lists, Role.READ),
+    Request("GET /api/v3/openOrderList", "openOrderLists.status", order_reads.order_lists, Role.READ),
     Request(
         "GET /api/v3/allOrderList",
         "allOrderLists",
-        account.order_lists,
+        order_reads.order_lists,
         Role.READ,
         fromId=NUMBER,
         startTime=START_TIME,

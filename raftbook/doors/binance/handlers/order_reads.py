@@ -1,0 +1,219 @@
+"""Handlers of the requests that ask for the orders of an account, and for what happened to them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from raftbook.desk.order_pasts import (
+    Change,
+    KnownOrder,
+    best_known,
+    changes_of,
+    ended_orders,
+    entered_terms,
+    known_orders,
+)
+from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
+from raftbook.doors.binance.common import shapes
+from raftbook.doors.binance.common.calls import Call, is_listed
+from raftbook.doors.binance.common.errors import (
+    ARCHIVED,
+    BAD_COMBINATION,
+    MALFORMED,
+    UNKNOWN_ORDER,
+    BinanceError,
+    needs_level,
+)
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.history.items import CHANGES_LEVEL, PreventedMatch
+from raftbook.history.questions import Find, FindEnds
+from raftbook.json_format import Json
+from raftbook.server.formats.slices import Items
+from raftbook.vocabulary.events import OrderEvent, OrderState
+from raftbook.vocabulary.types import MAX_INTEGER, EventKind, OrderStatus
+
+_AT_ONCE: Final = 1_000
+"""A search by time asks the history about so many orders at a time."""
+
+# --- One order --------------------------------------------------------------------------------------------------------
+
+
+async def order(call: Call) -> Json:
+    return shapes.known_order_to_json(await find_order(call), call.instrument())
+
+
+async def find_order(call: Call) -> KnownOrder:
+    """The order that the request names."""
+    call.instrument()
+    order_id, client_order_id = call.values["orderId"], call.values["origClientOrderId"]
+    if order_id is None and client_order_id is None:
+        raise BinanceError(MALFORMED, "orderId")
+    if (found := named_order(call, order_id, client_order_id)) is not None:
+        return (await best_known(call.reads, [found]))[0]
+    known = None if order_id is None else await _forgotten_order(call, order_id, client_order_id)
+    if known is None:
+        raise BinanceError(UNKNOWN_ORDER)
+    return known
+
+
+def named_order(call: Call, order_id: int | None, client_order_id: str | None) -> OrderState | None:
+    """The signer's order in the request's symbol that has these ids, if the exchange remembers it."""
+    exchange, account = call.reads.state.exchange, call.known_signer.account
+    found = (
+        exchange.order_by_client_id(account, client_order_id or "") if order_id is None else exchange.order(order_id)
+    )
+    return found if found is not None and is_named(found, call.values["symbol"], account, client_order_id) else None
+
+
+def is_named(order: OrderState, symbol: str, account: str, client_order_id: str | None) -> bool:
+    """Whether a request that names an order means this one."""
+    return order.symbol == symbol and order.account == account and client_order_id in (None, order.client_order_id)
+
+
+async def _forgotten_order(call: Call, order_id: int, client_order_id: str | None = None) -> KnownOrder | None:
+    """As `named_order`, for an order that only the history has."""
+    registry, account = call.reads.state.exchange.registry, call.known_signer.account
+    if order_id in registry.orders or order_id > registry.last_order_id:
+        return None
+    found = await ended_orders(call.reads, FindEnds(account, (order_id,)))
+    return next((one for one in found if is_named(one.order, call.values["symbol"], account, client_order_id)), None)
+
+
+# --- Many orders ------------------------------------------------------------------------------------------------------
+
+
+async def open_orders(call: Call) -> Items:
+    instruments = call.reads.state.exchange.instruments
+    symbol = None if call.values["symbol"] is None else call.instrument().symbol
+    found = [one for one in await _find(call, symbol, LIVE) if is_listed(instruments[one.symbol])]
+    return _written(call, await best_known(call.reads, found))
+
+
+async def all_orders(call: Call) -> Items:
+    """By rising id: from `orderId` or `startTime` on, or else the latest. Times are those of the last change."""
+    symbol, values = call.instrument().symbol, call.values
+    from_id, from_time, to_time, limit = values["orderId"], values["startTime"], values["endTime"], values["limit"]
+    times = range(from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS)
+    if from_time is None and to_time is None:
+        found = await _find(call, symbol, tuple(OrderStatus), from_id or 0)
+        known = await known_orders(call.reads, found[-limit:] if from_id is None else found[:limit])
+    elif from_id is not None:
+        known = await _changed_in(call, await _find(call, symbol, tuple(OrderStatus), from_id), times, limit)
+    else:
+        known = await _by_time(call, symbol, times, limit, newest_first=from_time is None)
+    return _written(call, known)
+
+
+async def _changed_in(call: Call, orders: Sequence[OrderState], times: range, limit: int) -> list[KnownOrder]:
+    """The first `limit` of the orders whose last change is at one of these times."""
+    found: list[KnownOrder] = []
+    for first in range(0, len(orders), _AT_ONCE):
+        known = await known_orders(call.reads, orders[first : first + _AT_ONCE])
+        found += [one for one in known if one.changed_at in times]
+        if len(found) >= limit:
+            break
+    return found[:limit]
+
+
+async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_first: bool) -> list[KnownOrder]:
+    """The orders that changed first, or last. So a client that goes on from there misses none."""
+    live = await _changed_in(call, await _find(call, symbol, LIVE), times, sys.maxsize)
+    accounts = (call.known_signer.account,)
+    question = Find(
+        "orders", limit, accounts, symbol, from_time=times.start, to_time=times.stop, newest_first=newest_first
+    )
+    by_id = {one.order.order_id: one for one in (*live, *await ended_orders(call.reads, question))}
+    page = sorted(by_id.values(), key=lambda one: one.changed_at, reverse=newest_first)[:limit]
+    return sorted(page, key=lambda one: one.order.order_id)
+
+
+async def _find(
+    call: Call, symbol: str | None, statuses: Collection[OrderStatus], from_order_id: int = 0
+) -> list[OrderState]:
+    """The orders of the account, by rising id."""
+    exchange = call.reads.state.exchange
+    conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
+    async with call.desk.reading(call.caller, known_count(exchange, conditions)):
+        return await find_orders(call.reads.state.exchange, conditions, sys.maxsize, call.desk.slices.turn)
+
+
+def _written(call: Call, orders: Sequence[KnownOrder]) -> Items:
+    instruments = call.reads.state.exchange.instruments
+    return Items(orders, lambda known: shapes.known_order_to_json(known, instruments[known.order.symbol]))
+
+
+async def order_lists(_: Call) -> list[Json]:
+    """There are no lists of orders."""
+    return []
+
+
+# --- Changes of one order ---------------------------------------------------------------------------------------------
+
+
+async def amendments(call: Call) -> list[Json]:
+    """Each replace counts, also one that came through another door."""
+    instrument, values = call.instrument(), call.values
+    changes = await _changes(call, values["orderId"])
+    if changes is None:
+        raise BinanceError(UNKNOWN_ORDER)
+    if not _replaces(changes):
+        return []
+    entered = entered_terms(call.reads.state.exchange, values["orderId"])
+    if entered is None:
+        raise BinanceError(ARCHIVED)  # The history does not have the quantity that it was entered with.
+    found, quantity, decrement = [], entered.quantity, 0
+    for change in changes:
+        if isinstance(change, PreventedMatch):
+            decrement += change.quantity_of(values["orderId"])
+        elif change.kind is EventKind.ORDER_REPLACED:
+            before, quantity = quantity, change.order.quantity + decrement
+            if (change.sequence or 0) >= (values["fromExecutionId"] or 0):
+                found.append(shapes.amendment_to_json(change, before, quantity, instrument))
+    return found[: values["limit"]]
+
+
+async def prevented_matches(call: Call) -> list[Json]:
+    """By rising id. The id of a match is that of the order that it has ended."""
+    instrument, values = call.instrument(), call.values
+    match_id, order_id, from_id = values["preventedMatchId"], values["orderId"], values["fromPreventedMatchId"]
+    if (match_id is None) == (order_id is None) or (match_id is not None and from_id is not None):
+        raise BinanceError(BAD_COMBINATION)
+    changes = await _changes(call, match_id if order_id is None else order_id) or ()
+    matches = {change.ended_order_id: change for change in changes if isinstance(change, PreventedMatch)}
+    wanted = [number for number in sorted(matches) if number >= (from_id or 0) and match_id in (None, number)]
+    page = [matches[number] for number in wanted[: values["limit"]]]
+    makers = await changes_of(call.reads, [match.maker_order_id for match in page if match.price is None])
+    return [
+        shapes.listed_match_to_json(match, match.price or await _price_at(call, match, makers), instrument)
+        for match in page
+    ]
+
+
+async def _changes(call: Call, order_id: int) -> list[Change] | None:
+    """None if the signer has no such order."""
+    if call.reads.state.exchange.feature_level < CHANGES_LEVEL:
+        raise BinanceError(needs_level("This request", CHANGES_LEVEL))
+    if named_order(call, order_id, None) is None and await _forgotten_order(call, order_id) is None:
+        return None
+    return (await changes_of(call.reads, [order_id]))[order_id]
+
+
+def _replaces(changes: Sequence[Change]) -> list[OrderEvent]:
+    return [one for one in changes if isinstance(one, OrderEvent) and one.kind is EventKind.ORDER_REPLACED]
+
+
+async def _price_at(call: Call, match: PreventedMatch, makers: dict[int, list[Change]]) -> int | None:
+    """The price that the maker had at the match. None if that is not known any more."""
+    exchange, maker_id = call.reads.state.exchange, match.maker_order_id
+    replaces = _replaces(makers[maker_id])
+    if earlier := [one for one in replaces if (one.sequence or 0) < match.sequence]:
+        return earlier[-1].order.price
+    if replaces:
+        entered = entered_terms(exchange, maker_id)
+        return entered.price if entered is not None and entered.price > 0 else None
+    if (maker := exchange.order(maker_id)) is not None:
+        return maker.price
+    forgotten = await _forgotten_order(call, maker_id)
+    return None if forgotten is None else forgotten.order.price
