@@ -135,7 +135,7 @@ def _party(trade: Json, side: str) -> str:
     """`b1 of bob`, or `order 7` if the API key may not see the account; with the fee, if there are fees."""
     account, fee = trade.get(f"{side}_account"), trade.get(f"{side}_fee")
     name = f"{trade[f'{side}_client_order_id']} of {account}" if account else f"order {trade[f'{side}_order_id']}"
-    return name if fee is None else f"{name} for a fee of {fee}"
+    return name if fee is None else f"{name} for a fee of {fee} {trade.get(f'{side}_fee_asset', '')}".rstrip()
 
 
 def auction_words(event: Json) -> str:
@@ -222,6 +222,7 @@ FILLS: Final = (
     Column("price", "price", right=True),
     Column("quantity", "quantity", right=True),
     Column("fee", "fee", right=True, rank=1, rare=True),
+    Column("in", "fee_asset", rank=1, rare=True),
     Column("", "liquidity", rank=2),
     Column("order", "order_id", right=True, rank=1),
     Column("client order id", "client_order_id", rank=3),

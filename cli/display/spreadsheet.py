@@ -34,7 +34,7 @@ TRADE_COLUMNS: Final = (
 )
 FILL_COLUMNS: Final = (
     *("trade_id", "timestamp", "account", "symbol", "side", "price", "quantity", "fee", "liquidity", "order_id"),
-    *("client_order_id", "closes_order", "auction", "log_index"),
+    *("client_order_id", "closes_order", "auction", "log_index", "fee_asset"),
 )
 ENDED_ORDER_COLUMNS: Final = (*ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason")
 TRANSFER_COLUMNS: Final = ("timestamp", "op", "account", "to_account", "asset", "amount", "reference", "log_index")
@@ -42,6 +42,7 @@ BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit",
 
 _TEXTS: Final = (
     *("client_order_id", "account", "to_account", "asset", "reference", "symbol", "origin", "reason", "detail"),
+    "fee_asset",
 )
 _PLAIN_TEXT: Final = re.compile(
     r"(?!(true|false|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[ ./-]?[0-9]+)$)[a-z_]", re.IGNORECASE

@@ -232,7 +232,7 @@ class Trade(TypedDict):
 class Fill(TypedDict):
     """One side of a trade: what an order traded, as its owner sees it.
 
-    `fee` is in the quote asset. If it is negative, the account got it. With `closes_order`, the order was complete.
+    `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
     """
 
     trade_id: int
@@ -247,6 +247,7 @@ class Fill(TypedDict):
     quantity: str
     liquidity: Literal["maker", "taker"]
     fee: NotRequired[str]
+    fee_asset: NotRequired[str]
     auction: NotRequired[bool]
     closes_order: NotRequired[bool]
 

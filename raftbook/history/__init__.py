@@ -4,6 +4,7 @@ A node hands the events of its log to a process of its own (process.py), which k
 answers questions. The database is derived from the log. It always has what happened up to one log index, so nodes that
 have come to the same index give the same answers.
 
+    money/           what trades and transfers do to balances
     items.py         what is kept of an entry
     selection.py     finds these items among events
     extent.py        which log indexes a history covers

@@ -6,7 +6,8 @@ the number of their kind.
 | item | says |
 |---|---|
 | `trade` | |
-| `order_canceled` | an order ended, and was not filled |
+| `order_accepted` | a list began; only that of its first order is kept |
+| `order_canceled` | an order ended, and was not filled; an order for an amount may have traded its whole quantity |
 | OrderFilled | an order ended with the trade before this item |
 | `transferred` | money came, left or moved |
 | `[ACCEPTED, nil, order id, log index, time]` | from this id on, orders were accepted by this entry |

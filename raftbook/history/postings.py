@@ -5,7 +5,7 @@ a block, which is its position in its section (sections.py).
 
 | name of the row | key | class |
 |---|---|---|
-| an account, or ANYBODY | a hash of the symbol | trades, transfers, or ended orders of one status and side |
+| an account, or ANYBODY | a hash of the symbol | trades, transfers, lists, or ended orders of one status and side |
 | `young_row` or `old_row` | the last bits of an order id | ORDER: fills, changes or the end of this order |
 
 An order is "young" in the section in which it was accepted, and "old" in all later sections.
@@ -27,6 +27,7 @@ from raftbook.vocabulary.codes import (
     BUY,
     FILLED,
     NONE,
+    ORDER_ACCEPTED,
     ORDER_CANCELED,
     ORDER_FILLED,
     ORDER_REPLACED,
@@ -56,6 +57,7 @@ PLACES: Final = 1 << _PLACE_BITS
 ORDER: Final = 0
 TRADES: Final = 1
 TRANSFERS: Final = 2
+LISTS: Final = 3
 """The higher classes are those of ended orders."""
 
 ANYBODY: Final = "*"
@@ -205,10 +207,8 @@ class Postings:
                 if row.ended != posting:
                     row.ended = posting
                     write_i32_le(row.postings, posting)
-            elif kind == TRANSFERRED:
-                transfer, posting = decode_transfer(item), TRANSFERS << _PLACE_BITS | place
-                for account in {transfer.account, transfer.to_account or transfer.account}:
-                    self._note(account, {posting})
+            elif kind in (ORDER_ACCEPTED, TRANSFERRED):
+                posting = self._note_transfer(item, place) if kind == TRANSFERRED else self._note_list(item, place)
             else:
                 if kind == ACCEPTED and first_order_id is None:
                     first_order_id = head_of(item).number
@@ -220,6 +220,21 @@ class Postings:
         self._note_orders(order_ids, place)
         self.block_count += 1
         return first_order_id
+
+    def _note_transfer(self, item: bytes, place: int) -> int:
+        """Returns the posting."""
+        transfer = decode_transfer(item)
+        posting = TRANSFERS << _PLACE_BITS | place
+        for account in {transfer.account, transfer.to_account or transfer.account}:
+            self._note(account, {posting})
+        return posting
+
+    def _note_list(self, item: bytes, place: int) -> int:
+        """Returns the posting."""
+        self._fields.read_order(item)
+        posting = self._bits_of(self._fields.symbol) | LISTS << _PLACE_BITS | place
+        self._note(self._fields.account, {posting})
+        return posting
 
     def _row(self, name: str) -> _Row:
         row = self._rows.get(name)

@@ -24,7 +24,7 @@ from msgspec import Struct
 from raftbook.history.conversion import large_blocks_with
 from raftbook.history.extent import Extent
 from raftbook.history.items import ACCEPTED, MARK_BEGINS, Place, decode_end, decode_transfer, head_of, place_of
-from raftbook.history.postings import ANYBODY, TRADES, TRANSFERS, class_of_ends, orders_changed_by, symbol_key
+from raftbook.history.postings import ANYBODY, LISTS, TRADES, TRANSFERS, class_of_ends, orders_changed_by, symbol_key
 from raftbook.history.sections import Blocks, Wanted, blocks_of_order, blocks_with
 from raftbook.history.selection import items_with
 from raftbook.history.store import CANDLES_BETWEEN, Reader, candle_from, compress, decompress, inflate, read_fresh
@@ -44,6 +44,7 @@ from raftbook.market_data.candles import (
 from raftbook.market_data.minutes import minutes_of
 from raftbook.vocabulary.codes import (
     NONE,
+    ORDER_ACCEPTED,
     ORDER_CANCELED,
     ORDER_FILLED,
     TRADE,
@@ -59,23 +60,25 @@ Steps = Generator[None, None, _T]
 
 TAKER: Final = 1
 CLOSES: Final = 2
-"""What the note of a fill says: it is the taker's, and its order ended with it."""
+"""What the note of a fill says: it is the taker's, and its order ended with it as `filled`."""
 
 PAGE_ITEMS: Final = 4096
 """How many items a node gets from another one at a time. They take about 100 kB. An entry can have a million."""
 CHECKSUM_ITEMS: Final = 4_000_000
 """A checksum ends with the next entry when it covers so many items, so that the answer comes within seconds."""
+_ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
 _LAST_MIDNIGHT: Final = MAX_INTEGER - MAX_INTEGER % DAY_NS
 
 
 class Find(Struct, frozen=True, array_like=True, tag="find"):
-    """Trades, fills, ended orders or transfers that meet all conditions. None allows everything.
+    """Trades, fills, ended orders, transfers or lists that meet all conditions. None allows everything.
 
     One of `accounts` takes part. Their time is not before `from_time`, and before `to_time`. Of `order_id`, only what
-    happened until it ended is found, and the oldest comes first.
+    happened until it ended is found, and the oldest comes first. A list is found by its acceptance, whether it has
+    ended or not. The answer is the `order_accepted` of its first order.
     """
 
-    what: Literal["trades", "fills", "orders", "transfers"]
+    what: Literal["trades", "fills", "orders", "transfers", "lists"]
     limit: int
     accounts: tuple[str, ...] | None = None
     symbol: str | None = None
@@ -87,6 +90,7 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
     to_time: int = MAX_INTEGER
     cursor: tuple[int, int] | None = None
     newest_first: bool = False
+    from_list_id: int = 0
 
 
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
@@ -283,6 +287,8 @@ def _range_of(connection: Connection, question: Find) -> Blocks:
         first.append(block_at("last_time", question.from_time))
     if question.from_trade_id:
         first.append(block_at("last_trade_id", question.from_trade_id))
+    if question.from_list_id:
+        first.append(_block_of_order(connection, question.from_list_id))
     if question.to_time != MAX_INTEGER:
         last.append(block_at("last_time", question.to_time))
     if question.cursor is not None and question.newest_first:
@@ -313,9 +319,9 @@ def _wanted(question: Find) -> Wanted:
     names = (ANYBODY,) if question.accounts is None else question.accounts
     if question.what == "transfers":
         return Wanted(names, NONE, (TRANSFERS,))
-    classes = [TRADES]
+    classes = [LISTS if question.what == "lists" else TRADES]
     if question.what == "orders":
-        statuses = OrderStatus if question.statuses is None else question.statuses
+        statuses = _ENDED if question.statuses is None else question.statuses
         sides = Side if question.side is None else (question.side,)
         classes = [class_of_ends(status, side) for status in statuses for side in sides]
     return Wanted(names, NONE if question.symbol is None else symbol_key(question.symbol), classes)
@@ -464,7 +470,16 @@ def _transfers(items: list[bytes], question: Find) -> Iterator[_Found]:
                 yield _Found(Place(transfer.log_index, transfer.timestamp), item, 0)
 
 
-_SELECTIONS: Final = {"trades": _trades, "fills": _fills, "orders": _orders, "transfers": _transfers}
+def _lists(items: list[bytes], question: Find) -> Iterator[_Found]:
+    for item in of_kind(items, ORDER_ACCEPTED):
+        event = decode_end(item)
+        order = event.order
+        is_of_account = question.accounts is None or order.account in question.accounts
+        if is_of_account and question.symbol in (None, order.symbol) and order.order_id >= question.from_list_id:
+            yield _Found(Place(event.log_index, event.timestamp), item, 0)
+
+
+_SELECTIONS: Final = {"trades": _trades, "fills": _fills, "orders": _orders, "transfers": _transfers, "lists": _lists}
 
 
 def _is_order_over(items: list[bytes], question: Find) -> bool:
@@ -480,25 +495,41 @@ def _is_order_over(items: list[bytes], question: Find) -> bool:
 class _AcceptanceTimes:
     """When orders were accepted."""
 
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
+    def __init__(self, reader: Reader) -> None:
+        self._connection, self._gaps = reader.connection, reader.extent.gaps
         self._blocks: dict[int, list[bytes]] = {}
-        self._fresh = _marks(read_fresh(connection, [MARK_BEGINS]))
+        self._fresh = _marks(read_fresh(reader.connection, [MARK_BEGINS]))
 
     def of(self, order_id: int) -> int:
         """In ns, 0 if it is not known."""
         marks = self._fresh
         if not marks or order_id < _order_id_of(marks[0]):
-            number = _block_of_order(self._connection, order_id)
-            if number not in self._blocks:
-                self._blocks[number] = _marks(_block(self._connection, number, [MARK_BEGINS]))
-            marks = self._blocks[number]
+            marks = self._marks_in(_block_of_order(self._connection, order_id))
         place = bisect_right(marks, order_id, key=_order_id_of)
-        return head_of(marks[place - 1]).timestamp if place else 0
+        if not place:
+            return 0
+        mark = head_of(marks[place - 1])
+        gap = next((gap for gap in self._gaps if gap.up_to > mark.log_index), None)
+        if gap is not None and order_id != mark.number:
+            following = marks[place:] or self._marks_after(order_id)
+            if not following or head_of(following[0]).log_index > gap.up_to:
+                return 0  # It may have been accepted in the gap.
+        return mark.timestamp
+
+    def _marks_in(self, number: int) -> list[bytes]:
+        if number not in self._blocks:
+            self._blocks[number] = _marks(_block(self._connection, number, [MARK_BEGINS]))
+        return self._blocks[number]
+
+    def _marks_after(self, order_id: int) -> list[bytes]:
+        """Those of the next block that has any, or else the fresh ones."""
+        sql = "SELECT number FROM blocks WHERE first_order_id > ? ORDER BY first_order_id LIMIT 1"
+        found = self._connection.execute(sql, (order_id,)).fetchone()
+        return self._marks_in(found[0]) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
 
 
 def _acceptance_times(reader: Reader, order_ids: Iterable[int]) -> Steps[list[int]]:
-    accepted = _AcceptanceTimes(reader.connection)
+    accepted = _AcceptanceTimes(reader)
     times = []
     for order_id in order_ids:
         times.append(accepted.of(order_id))

@@ -44,7 +44,7 @@ from raftbook.vocabulary.event_bytes import (
     split_events,
     text_at,
 )
-from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent
+from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -59,6 +59,7 @@ _TIMESTAMP: Final = 4
 _ORDER: Final = 5
 _FROM_SIDE_TO_STATUS: Final = 9
 """In an OrderState."""
+_LIST_ID: Final = OrderState.__struct_fields__.index("list_id")
 _SELF_TRADE: Final = encode_plain(Reason.SELF_TRADE)
 
 # The first bytes of values in MessagePack.
@@ -219,6 +220,15 @@ def order_id_in(item: bytes) -> i64:
     return decode_end_id(item).order.order_id
 
 
+def _begins_list(raw: bytes, begin: i64) -> bool:
+    """Whether the event that begins there is about the first order of a list."""
+    at = field_at(raw, _ORDER, begin)
+    field_count: int = raw[at + 2]
+    if field_count <= _LIST_ID:
+        return False
+    return integer_at(raw, field_at(raw, _LIST_ID, at)) == integer_at(raw, field_at(raw, 0, at))
+
+
 def _order_events(events: bytes, count: int) -> list[OrderEvent]:
     return [decode_order_event(raw) for raw in split_events(events, count) if EVENT_CLASSES[kind_of(raw)] is OrderEvent]
 
@@ -254,6 +264,8 @@ def items_of(
                 accepted_at = fields.log_index
                 fields.read_order(events[begin:end])
                 items.append(encode_plain((ACCEPTED, None, fields.order_id, accepted_at, fields.timestamp)))
+            if fields.number != NONE and _begins_list(events, begin):
+                items.append(events[begin:end])
         elif kind == TRADE:
             items.append(events[begin:end])
             if not trade_id:

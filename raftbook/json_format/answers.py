@@ -34,6 +34,7 @@ from raftbook.vocabulary.fields import (
     schema,
     without_none,
 )
+from raftbook.vocabulary.fields import Asset as Asset_
 from raftbook.vocabulary.records import RECORDS, AccountRecord, AssetRecord, BalanceRecord, KeyRecord
 from raftbook.vocabulary.records import Instrument as Instrument_
 from raftbook.vocabulary.types import EventKind, Number, Reason, SelfTradePrevention, Side, TradingStatus
@@ -274,7 +275,7 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
 class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     """One side of a trade: what an order traded, as its owner sees it.
 
-    `fee` is in the quote asset. If it is negative, the account got it. With `closes_order`, the order was complete.
+    `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
     """
 
     trade_id: OrderId
@@ -289,6 +290,7 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     quantity: DecimalText
     liquidity: Literal["maker", "taker"]
     fee: SignedDecimalText | UnsetType = UNSET
+    fee_asset: Asset_ | UnsetType = UNSET
     auction: Literal[True] | UnsetType = UNSET
     closes_order: Literal[True] | UnsetType = UNSET
 

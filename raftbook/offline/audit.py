@@ -14,9 +14,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+from raftbook.history.money.movements import FEE, Change, changes_by_trade, changes_by_transfer
 from raftbook.json_format import Json, decimal_text, record_to_json
 from raftbook.vocabulary.events import AssetEvent, OrderEvent, Trade, TransferEvent
-from raftbook.vocabulary.types import EventKind, Number, Reason, Side, TransferType
+from raftbook.vocabulary.types import EventKind, Reason, TransferType
 
 if TYPE_CHECKING:
     from raftbook.engine import Exchange
@@ -92,52 +93,28 @@ class Audit:
                 self.problems.append(f"the balances of {asset} are not its deposits minus its withdrawals")
 
     def _trade(self, trade: Trade) -> None:
-        instrument = self._exchange.instruments[trade.symbol]
-        base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
         self.trade_count += 1
-        if base is None or quote is None or fee_account is None or trade.maker_fee is None or trade.taker_fee is None:
-            return
-        buyer, seller = trade.taker_account, trade.maker_account
-        if trade.taker_side is Side.SELL:
-            buyer, seller = seller, buyer
-        quantity = self._units(base, Number(trade.quantity, instrument.quantity_decimals))
-        notional_decimals = instrument.price_decimals + instrument.quantity_decimals
-        cost = self._units(quote, Number(trade.price * trade.quantity, notional_decimals))
-        self._move(trade, seller, buyer, base, quantity, "trade")
-        self._move(trade, buyer, seller, quote, cost, "trade")
-        for account, fee in ((trade.taker_account, trade.taker_fee), (trade.maker_account, trade.maker_fee)):
-            self._move(trade, account, fee_account, quote, self._units(quote, fee), "fee")
-            self.flows[quote]["fees"] += self._units(quote, fee)
+        for change in changes_by_trade(trade, self._exchange.instruments[trade.symbol], self._exchange.assets):
+            self._move(trade, change)
+            if change.cause == FEE and change.order_id is None:
+                self.flows[change.asset]["fees"] += change.amount.mantissa
 
     def _transfer(self, event: TransferEvent) -> None:
-        amount = self._units(event.asset, event.amount)
-        if event.op is TransferType.DEPOSIT:
-            self._move(event, None, event.account, event.asset, amount, event.op.label)
-            self.flows[event.asset]["deposits"] += amount
+        for change in changes_by_transfer(event):
+            self._move(event, change)
+        if event.op is not TransferType.TRANSFER:
+            flow = "deposits" if event.op is TransferType.DEPOSIT else "withdrawals"
+            self.flows[event.asset][flow] += event.amount.mantissa
+
+    def _move(self, event: Trade | TransferEvent, change: Change) -> None:
+        account, asset, amount = change.account, change.asset, change.amount.mantissa
+        balances = self._balances.setdefault(account, {})
+        balances[asset] = balances.get(asset, 0) + amount
+        place = (event.log_index, event.timestamp, account, asset, amount, balances[asset], change.cause)
+        if isinstance(event, Trade):
+            self._movements.append(Movement(*place, trade_id=event.trade_id, symbol=event.symbol))
         else:
-            self._move(event, event.account, event.to_account, event.asset, amount, event.op.label)
-        if event.op is TransferType.WITHDRAW:
-            self.flows[event.asset]["withdrawals"] += amount
-
-    def _units(self, asset: str, number: Number) -> int:
-        units = number.to_units(self._exchange.assets[asset].decimals)
-        assert units is not None, "no amount has more decimals than its asset"
-        return units
-
-    def _move(
-        self, event: Trade | TransferEvent, payer: str | None, payee: str | None, asset: str, amount: int, cause: str
-    ) -> None:
-        """`payer` is None if the money comes into the exchange, and `payee` if it leaves."""
-        for account, change in ((payer, -amount), (payee, amount)):
-            if account is None or change == 0:
-                continue
-            balances = self._balances.setdefault(account, {})
-            balances[asset] = balances.get(asset, 0) + change
-            place = (event.log_index, event.timestamp, account, asset, change, balances[asset], cause)
-            if isinstance(event, Trade):
-                self._movements.append(Movement(*place, trade_id=event.trade_id, symbol=event.symbol))
-            else:
-                self._movements.append(Movement(*place, reference=event.reference))
+            self._movements.append(Movement(*place, reference=event.reference))
 
     def _compare(self, account: str) -> None:
         """Compares the account's balances with what the events say. Each difference is a problem only once."""

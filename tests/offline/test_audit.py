@@ -8,6 +8,7 @@ from raftbook.engine import Entry, Exchange, Run
 from raftbook.offline import Audit, Replay, StoredNode, audit_to_json, movement_to_json
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, SetCredit, Transfer, Withdraw
 from raftbook.vocabulary.types import Number, Side
+from tests.history.money_market import MoneyFlow
 from tests.offline.written_node import ACME, WrittenNode, order
 
 ONE = Number(1, 0)
@@ -95,6 +96,20 @@ def test_it_finds_what_is_not_as_the_events_say(audited, fault, problem):
     exec(fault, {"audit": audit, "balance": balance})
     audit.finish()
     assert audit.problems[0].startswith(problem)
+
+
+def test_it_follows_lists_and_fees_in_the_base_asset():
+    exchange, flow = Exchange(feature_level=4), MoneyFlow(seed=2)
+    audit = Audit(exchange)
+    collected = 0
+    for index, commands in enumerate([flow.instruments(), *([next(flow)] for _ in range(400))], 1):
+        movements = audit.follow(exchange.apply(index, Entry(index, (Run(f"o{index}", 1, tuple(commands)),))))
+        fees = [one for one in movements if (one.cause, one.asset) == ("fee", "COIN") and one.amount > 0]
+        collected += sum(one.amount for one in fees)
+        assert {(one.symbol, one.account) for one in fees} <= {("COIN", "venue"), ("CROSS", "alice")}
+    audit.finish()
+    assert (audit.problems, audit.order_count) == ([], exchange.registry.last_order_id)
+    assert audit.flows["COIN"]["fees"] == collected > 0
 
 
 def test_sums_in_the_units_from_before_a_correction_are_left_out():

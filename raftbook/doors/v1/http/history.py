@@ -26,6 +26,7 @@ from raftbook.doors.v1.reading.query import (
 )
 from raftbook.feed.accounts import without_others
 from raftbook.history.extent import Extent
+from raftbook.history.money.movements import fee_of
 from raftbook.history.questions import CLOSES, TAKER, Checksum, Find, FindChecksum, FindExtent, Page
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import Json, decimal_text, trade_to_json
@@ -123,9 +124,8 @@ class HistoryHandlers(Handlers):
             "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
             "liquidity": "taker" if is_taker else "maker",
         }
-        fee = trade.taker_fee if is_taker else trade.maker_fee
-        if fee is not None:
-            json["fee"] = number_text(fee)
+        if (fee := fee_of(trade, instrument, is_taker=is_taker)) is not None:
+            json["fee"], json["fee_asset"] = number_text(fee[0]), fee[1]
         if trade.auction:
             json["auction"] = True
         if answer.note & CLOSES:

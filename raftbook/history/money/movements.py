@@ -1,0 +1,74 @@
+"""What a trade or a transfer moves. It follows from the event, without the engine's settlement. Pure.
+
+The assets and the fee account of an instrument never change, nor do the decimals of its assets. So today's instruments
+and assets explain every earlier trade.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from raftbook.vocabulary.events import Trade, TransferEvent
+from raftbook.vocabulary.records import AssetRecord, Instrument
+from raftbook.vocabulary.types import Number, Side, TransferType
+
+TRADE: Final = "trade"
+FEE: Final = "fee"
+
+
+class Change(NamedTuple):
+    """An account got `amount` of an asset, or paid it if that is negative. It has the decimals that the asset had then.
+
+    `cause` is TRADE, FEE or the `op` of a transfer. `order_id` is the account's own order, so a fee that it collects
+    has none. `other_account` is the other side of a `transfer`.
+    """
+
+    account: str
+    asset: str
+    amount: Number
+    cause: str
+    order_id: int | None = None
+    other_account: str | None = None
+
+
+def fee_of(trade: Trade, instrument: Instrument, *, is_taker: bool) -> tuple[Number, str] | None:
+    """The fee of one side, and its asset. None if the trade was not backed by money."""
+    fee, asset = (trade.taker_fee, trade.taker_fee_asset) if is_taker else (trade.maker_fee, trade.maker_fee_asset)
+    asset = asset or instrument.quote_asset
+    return None if fee is None or asset is None else (fee, asset)
+
+
+def changes_by_trade(trade: Trade, instrument: Instrument, assets: Mapping[str, AssetRecord]) -> list[Change]:
+    """The base asset, the quote asset, the taker's fee and the maker's. An amount of zero is left out."""
+    base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
+    taker_fee, maker_fee = fee_of(trade, instrument, is_taker=True), fee_of(trade, instrument, is_taker=False)
+    if base is None or quote is None or fee_account is None or taker_fee is None or maker_fee is None:
+        return []
+    taker, maker = (trade.taker_account, trade.taker_order_id), (trade.maker_account, trade.maker_order_id)
+    buyer, seller = (taker, maker) if trade.taker_side is Side.BUY else (maker, taker)
+    quantity = Number(trade.quantity, instrument.quantity_decimals)
+    cost = Number(trade.price * trade.quantity, instrument.price_decimals + instrument.quantity_decimals)
+    changes = []
+    for cause, payer, payee, (amount, asset) in (
+        (TRADE, seller, buyer, (quantity, base)),
+        (TRADE, buyer, seller, (cost, quote)),
+        (FEE, taker, (fee_account, None), taker_fee),
+        (FEE, maker, (fee_account, None), maker_fee),
+    ):
+        decimals = assets[asset].decimals
+        units = amount.to_units(decimals)
+        assert units is not None, "no amount has more decimals than its asset"
+        if units:
+            changes.append(Change(payer[0], asset, Number(-units, decimals), cause, payer[1]))
+            changes.append(Change(payee[0], asset, Number(units, decimals), cause, payee[1]))
+    return changes
+
+
+def changes_by_transfer(event: TransferEvent) -> list[Change]:
+    """The event must not be a `duplicate`."""
+    account, asset, amount, cause = event.account, event.asset, event.amount, event.op.label
+    if event.op is TransferType.DEPOSIT:
+        return [Change(account, asset, amount, cause)]
+    paid = Change(account, asset, Number(-amount.mantissa, amount.decimals), cause, None, event.to_account)
+    return [paid] if event.to_account is None else [paid, Change(event.to_account, asset, amount, cause, None, account)]
