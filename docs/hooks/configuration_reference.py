@@ -67,6 +67,7 @@ def _section_of_commands(header: str, command: type) -> str:
             default = "" if field.is_optional or (command, field.name) in HAVE_DEFAULTS else "required"
             default = "`0`" if field.name == "quantity_decimals" else default
             described = f"{field.kind.description} " if isinstance(field.kind, Amount) else ""
+            described = described or (f"{field.added.description} " if field.added else "")
             words = f"one of {expected(field.kind)}" if isinstance(field.kind, Word) else expected(field.kind)
             lines.append(f"| `{field.name}` | {default} | {described}{words[0].upper()}{words[1:]}. |")
     return "\n".join([*lines, ""])

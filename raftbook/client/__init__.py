@@ -82,6 +82,7 @@ __all__ = [
     "OrderChange",
     "RaftbookClient",
     "ReadOptions",
+    "RefusedListOrder",
     "Report",
     "Session",
     "SyncBook",

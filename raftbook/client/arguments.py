@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncIterable, Iterable, Mapping
+from collections.abc import AsyncIterable, Iterable, Iterator, Mapping
 from datetime import date, datetime
 from typing import Final, TypeAlias, cast
 from urllib.parse import quote
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
+from raftbook.json_format.form_reader import id_in_list
 from raftbook.json_format.forms import FORMS
 from raftbook.json_format.typed.iso_times import parse_bound, parse_time
 from raftbook.vocabulary.commands import Command
@@ -20,6 +21,9 @@ CommandLike: TypeAlias = "Command | Mapping[str, object]"
 TimeLike: TypeAlias = int | str | datetime | date
 """Nanoseconds since the epoch, a `datetime` with a time zone, a `date` (its start in UTC), or ISO 8601 text."""
 
+ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
+"""By `op`: the field by which the exchange recognizes a copy of a new order or list."""
+
 _FIELDS: Final = {"op"}.union(*(form.__struct_fields__ for form in FORMS.values()))
 _EXAMPLE: Final = (
     '{"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "100.25", "quantity": "5"}'
@@ -28,6 +32,8 @@ _EXAMPLES: Final = {
     "symbol": ' such as "ACME"',
     "account": ' such as "alice"',
     "client_order_id": ' such as "order-1"',
+    "client_list_id": ' such as "list-1"',
+    "list_type": ', "oco", "oto" or "otoco"',
     "side": ', "buy" or "sell"',
     "status": ' such as "trading"',
 }
@@ -36,25 +42,35 @@ _EXAMPLES: Final = {
 def as_document(command: CommandLike) -> Mapping[str, object]:
     """The JSON fields of a command, under raftbook's own names.
 
-    A new order without a client order id gets a random one, so that it can be submitted again safely. Raises TypeError
-    if `command` is not a command.
+    A new order or list without an id gets a random one, so that it can be submitted again safely. Raises TypeError if
+    `command` is not a command.
     """
     if isinstance(command, Mapping):
         command = command if isinstance(command, dict) else dict(command)
-        document = _in_own_names(command)
-        if isinstance(expiry := document.get("expire_time"), date):
-            document = {**document, "expire_time": _expiry(expiry)}
-        if document.get("op") == "new" and document.get("client_order_id") is None:
-            return {**document, "client_order_id": f"cl-{secrets.token_hex(12)}"}
+        document = _with_plain_expiry(_in_own_names(command))
+        if isinstance(orders := document.get("orders"), list | tuple):
+            copies = [dict(_with_plain_expiry(one)) if isinstance(one, Mapping) else one for one in orders]
+            document = {**document, "orders": copies}
+        if (field := missing_id(document)) is not None:
+            return {**document, field: f"cl-{secrets.token_hex(12)}"}
         return document
     if isinstance(command, Command):
         return command_to_json(command)
     raise TypeError(f"command: expected a mapping such as {_EXAMPLE}; got {shortened(command)}")
 
 
-def _expiry(time: date) -> int:
+def missing_id(document: Mapping[str, object]) -> str | None:
+    """The name of the id that a new order or list lacks. None for every other command."""
+    op = document.get("op")
+    field = ID_FIELDS.get(op) if isinstance(op, str) else None
+    return field if field is not None and document.get(field) is None else None
+
+
+def _with_plain_expiry(fields: Mapping[str, object]) -> Mapping[str, object]:
+    if not isinstance(time := fields.get("expire_time"), date):
+        return fields
     try:
-        return parse_time(time.isoformat())
+        return {**fields, "expire_time": parse_time(time.isoformat())}
     except ValueError as error:
         raise InvalidCommandError(f"expire_time: {error}", "expire_time") from error
 
@@ -105,7 +121,16 @@ def _in_own_names(command: Mapping[str, object]) -> Mapping[str, object]:
 
 
 def named_order_ids(commands: Iterable[Mapping[str, object]]) -> list[str]:
-    return [str(command["client_order_id"]) for command in commands if command.get("client_order_id") is not None]
+    """The client order ids in these commands, with those that the orders of a list get from it."""
+    return [str(name) for command in commands for name in _order_ids(command) if name is not None]
+
+
+def _order_ids(command: Mapping[str, object]) -> Iterator[object]:
+    yield command.get("client_order_id")
+    orders, list_id = value_of_field(command.get("orders")), command.get("client_list_id")
+    for place, order in enumerate(orders if isinstance(orders, list | tuple) else ()):
+        own = value_of_field(_in_own_names(order).get("client_order_id")) if isinstance(order, Mapping) else None
+        yield id_in_list(list_id, place) if own is None and isinstance(list_id, str) else own
 
 
 def texts(**parameters: object) -> dict[str, str]:

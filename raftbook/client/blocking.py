@@ -352,6 +352,7 @@ class SyncClient(Blocking[RaftbookClient]):
         return other
 
     submit = blocking(RaftbookClient.submit)
+    submit_list = blocking(RaftbookClient.submit_list)
     submit_many = blocking(RaftbookClient.submit_many)
     submit_once = blocking(RaftbookClient.submit_once)
     collect = blocking(RaftbookClient.collect)

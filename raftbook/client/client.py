@@ -181,13 +181,33 @@ class RaftbookClient:
         (report,) = await self.submit_many([command], wait_s=wait_s)
         return report
 
+    async def submit_list(
+        self,
+        list_type: str,
+        orders: Sequence[Mapping[str, object]],
+        *,
+        symbol: str,
+        account: str | None = None,
+        client_list_id: str | None = None,
+        wait_s: float = DEFAULT_WAIT_S,
+    ) -> Report:
+        """Submits linked orders, all or none. The report has `orders` in place of `order`.
+
+        `list_type` is "oco" (a pair), "oto" (an entry and an exit) or "otoco" (an entry and a pair of exits). Each
+        order has the fields of a new order, without `op`, `symbol` and `account`. A list without a `client_list_id`
+        gets a random one. A list that is sent again with the same id is entered once. Raises what `submit_many` does.
+        """
+        names = {**texts(list_type=list_type, symbol=symbol), **given(account=account, client_list_id=client_list_id)}
+        return await self.submit({"op": "new_list", **names, "orders": orders}, wait_s=wait_s)
+
     async def submit_many(self, commands: Sequence[CommandLike], *, wait_s: float = DEFAULT_WAIT_S) -> list[Report]:
         """Submits `commands` together and returns their definite reports, in the same order.
 
         One node takes all of them and executes them in order. If it fails, or does not execute them in time, the client
         submits them to the next node, for up to `wait_s` in total. It repeats only commands that are safe to repeat:
-        `new`, `cancel`, `add_instrument`, `add_asset` and transfers. A command is valid for 5 seconds unless it has a
-        `valid_for_s` or a `not_after`. If a node is busy, the client tries again for up to `timeout_s`.
+        `new`, `new_list`, `cancel`, `add_instrument`, `add_asset` and transfers. A command is valid for 5 seconds
+        unless it has a `valid_for_s` or a `not_after`. If a node is busy, the client tries again for up to
+        `timeout_s`.
 
         Raises:
             OutcomeUnknownError: some commands have no definite answer; the error lists them.
@@ -268,7 +288,7 @@ class RaftbookClient:
         order_id: int | None = None,
         symbol: str | None = None,
     ) -> Report:
-        """Cancels one order. Give either its `client_order_id` or its `order_id`.
+        """Cancels one order, and the other orders of its list. Give either its `client_order_id` or its `order_id`.
 
         Give its `symbol` too if you use a gateway to several shards and more than one has an order with this id.
         """
@@ -391,11 +411,11 @@ class RaftbookClient:
         status: str | None = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Order]:
-        """Returns orders by ascending order id: open and untriggered ones, or those with `status`.
+        """Returns orders by ascending order id: those that have not ended, or those with `status`.
 
-        `status` is "open", "filled", "canceled", "expired", "untriggered" or "all". Of those that have ended, nodes
-        remember the last 10,000 of each account; `history` has older ones. The client fetches pages of 10,000
-        orders; several pages may show the state at different log indexes.
+        `status` is "open", "filled", "canceled", "expired", "untriggered", "inactive" or "all". Of those that have
+        ended, nodes remember the last 10,000 of each account; `history` has older ones. The client fetches pages of
+        10,000 orders; several pages may show the state at different log indexes.
         """
         parameters = {"account": account, "symbol": symbol, "side": side, "status": status}
         orders: Table[Order] = Table()

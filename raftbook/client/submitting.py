@@ -5,6 +5,7 @@ If a node fails while it handles a command, nobody knows whether the command was
 | command | if its answer is lost |
 |---|---|
 | `new` | is sent again to another node with the same client order id. The exchange recognises a duplicate, executes the order once and returns its current state (`duplicate`) |
+| `new_list` | the same, with the same `client_list_id` |
 | `cancel`, `add_instrument`, `add_asset` | is sent again, since twice has the same effect as once. If the first copy was executed, the answer is `unknown_order`, with the current state of the order, `instrument_exists` or `asset_exists`. A delayed copy of `add_asset` can undo a correction of the asset, until its `not_after` |
 | `deposit`, `withdraw`, `transfer` | is sent again with the same reference, which counts once |
 | `tick` | is sent again |
@@ -26,7 +27,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
-from raftbook.client.arguments import named_order_ids
+from raftbook.client.arguments import missing_id, named_order_ids
 from raftbook.client.order_lines import OrderLines
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import Answer, unexpected_answer
@@ -234,9 +235,7 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
 
 def may_be_repeated(document: Mapping[str, object]) -> bool:
     """Whether a copy may be sent while another may still be executed. See the table above."""
-    if document.get("op") == "new" and document.get("client_order_id") is None:
-        return False
-    return document.get("op") in _MAY_BE_REPEATED
+    return missing_id(document) is None and document.get("op") in _MAY_BE_REPEATED
 
 
 def is_definite(report: Report) -> bool:
@@ -322,6 +321,8 @@ class Delivery:
         until = "" if latest is None else f" They may still be executed until log time has passed {latest} (ns)."
         if all(may_be_repeated(command) for command in commands):
             advice = "submit them again with the same client order ids and references, and each is executed once"
+            if lists := [command["client_list_id"] for command in commands if "client_list_id" in command]:
+                advice += f"; a list needs the same client_list_id, here {lists[0]}{' and more' if lists[1:] else ''}"
         else:
             advice = "check what they have changed before you submit them again"
         return OutcomeUnknownError(

@@ -114,9 +114,10 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
     max_held_body_bytes_per_address: Annotated[int, Meta(ge=1024, le=1 << 36)] = 128 << 20
 
     # Requests per second, for each key and for each address. A client may send one second's worth at once. Each command
-    # counts as a request, also in `POST /v1/commands` and over WebSocket. Beyond the limit, the answer is
-    # `rate_limited` (429). 0 means no limit. If these keys are missing, a cluster on loopback addresses has no limit,
-    # and any other has DEFAULT_KEY_REQUESTS_PER_S per key and DEFAULT_ADDRESS_REQUESTS_PER_S per address.
+    # counts as a request, also in `POST /v1/commands` and over WebSocket. So does each order of a list.
+    # Beyond the limit, the answer is `rate_limited` (429). 0 means no limit. If these keys are missing, a cluster on
+    # loopback addresses has no limit, and any other has DEFAULT_KEY_REQUESTS_PER_S per key and
+    # DEFAULT_ADDRESS_REQUESTS_PER_S per address.
     key_requests_per_s: Annotated[
         Annotated[int, Meta(ge=0, le=10_000_000)] | None, Meta(description="a whole number", examples=[1_000])
     ] = None

@@ -9,7 +9,7 @@ from typing import Final
 from raftbook.binary_format.orders import EncodedOrder, Submission
 from raftbook.errors import ProblemError
 from raftbook.security.rate_limits import RequestLimit
-from raftbook.vocabulary.commands import OF_TRADERS, AddNode
+from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
@@ -90,6 +90,11 @@ class Caller:
             self.rules.of_addresses.charge(self.address, count)
             if self.record is not None:
                 self.rules.of_keys.charge(self.record.key_id, count)
+
+    def count_orders(self, command: object) -> None:
+        """Call this for a command that was counted as one request. A list counts once for each of its orders."""
+        if isinstance(command, NewList):
+            self.count_more(len(command.orders) - 1)
 
     # What it may do.
 

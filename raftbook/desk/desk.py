@@ -143,6 +143,7 @@ class Visit(ABC):
                 if request.caller is None:
                     caller.count_request()
                 caller.check_command(request.command)
+                caller.count_orders(request.command)
             except RaftbookError as error:
                 others += refused([request], error)
             else:

@@ -318,6 +318,7 @@ class RequestEntry:
         """
         for command in commands:
             caller.check_command(command)
+            caller.count_orders(command)
         caller.has_submitted = True
         if len(commands) != 1 or type(commands[0]) is _CancelAll or not self._service.has_joined:
             self._shared.hand_over()  # Earlier requests go first.

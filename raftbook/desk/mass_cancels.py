@@ -48,13 +48,13 @@ async def cancel_before(service: NodeService, command: CancelAll, wait_s: float)
     Takes at most `wait_s` or PATIENCE_S, whichever is longer. The client waits `wait_s` for the report.
     """
     order_ids = _order_ids(service.state.exchange, command)
-    if len(order_ids) <= AT_ONCE:
+    if not order_ids:
         return ()
     clock = asyncio.get_running_loop().time
     until = clock() + max(PATIENCE_S, wait_s)
     events: list[OrderEvent] = []
-    for first in range(0, len(order_ids) - AT_ONCE, PART):
-        part = order_ids[first : min(first + PART, len(order_ids) - AT_ONCE)]
+    for first in range(0, len(order_ids), PART):
+        part = order_ids[first : first + PART]
         cancels = [CancelOrder(command.account, order_id, None, command.not_after) for order_id in part]
         try:
             reports = await service.submit(cancels, wait_s=max(0.0, until - clock()))
@@ -69,12 +69,19 @@ async def cancel_before(service: NodeService, command: CancelAll, wait_s: float)
 
 
 def _order_ids(exchange: Exchange, command: CancelAll) -> list[int]:
-    """The ids of the orders that the command would cancel now. O(the account's open orders)."""
+    """The ids of the orders to cancel before the command. O(the account's open orders).
+
+    One cancel ends a whole list. So only one order of a list is named, or the cancels of the others would be refused.
+    """
     books, symbol, side = exchange.books, command.symbol, command.side
-    return [
-        order.order_id
+    orders = [
+        order
         for order in exchange.registry.open_orders(command.account)
         if (symbol is None or order.symbol == symbol)
         and (side is None or order.side == side)
         and books[order.symbol].status is not TradingStatus.CLOSED
     ]
+    named: dict[int, int] = {}
+    for order in orders[:-AT_ONCE]:
+        named.setdefault(order.order_id if order.order_list is None else order.order_list.list_id, order.order_id)
+    return list(named.values())

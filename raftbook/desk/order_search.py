@@ -17,13 +17,13 @@ from raftbook.engine.state.order import Order
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.events import OrderState
-from raftbook.vocabulary.types import OrderStatus, Side
+from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus, Side
 
 SLICE_ORDERS: Final = 20_000
 """How many orders the search looks at in one turn of the loop. It takes 1 to 3 ms."""
 CLOSED_COST: Final = 8
 """How many open orders could be looked at in the time for one closed order, which has to be decoded."""
-LIVE: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
+LIVE: Final = LIVE_STATUSES
 
 
 class Conditions(NamedTuple):
@@ -42,7 +42,7 @@ def known_count(exchange: Exchange, conditions: Conditions) -> int:
     if conditions.accounts is None:
         return len(registry.orders)
     count = sum(len(registry.open_orders(account)) for account in conditions.accounts)
-    if conditions.statuses != LIVE:
+    if conditions.statuses != LIVE_STATUSES:
         count += sum(len(registry.closed.by_account.get(account, ())) for account in conditions.accounts)
     return count
 
@@ -57,8 +57,8 @@ async def find_orders(
     accounts, symbol, side, statuses, first = conditions
     registry = exchange.registry
     wanted = frozenset(statuses)
-    possible = wanted.union(LIVE)  # A live order can still get any status.
-    wants_closed = not wanted <= {*LIVE}
+    possible = wanted.union(LIVE_STATUSES)  # A live order can still get any status.
+    wants_closed = not wanted <= {*LIVE_STATUSES}
     candidates: list[Order | OrderState] = []
 
     def add(orders: Iterable[Order | bytes]) -> None:

@@ -179,8 +179,10 @@ class ReportWarnings:
         listing = exchange.books[symbol].listing
         if listing.settlement is None:
             return None
-        fees, quote = listing.settlement.fees_of(account or ""), exchange.assets[listing.settlement.quote_asset]
-        return warning_of_fees(listing.instrument, quote, fees.maker, fees.taker)
+        settlement = listing.settlement
+        base, quote = exchange.assets[settlement.base_asset], exchange.assets[settlement.quote_asset]
+        fees = settlement.fees_of(account or "")
+        return warning_of_fees(listing.instrument, base, quote, fees.maker, fees.taker)
 
 
 def _receiver(command: Deposit | SetCredit | Transfer) -> str:

@@ -6,7 +6,7 @@ from typing import Final
 
 from raftbook.json_format.numbers import decimal_text
 from raftbook.vocabulary.records import AssetRecord, Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, FeeAsset
 
 SMALL_TOTAL: Final = 1_000_000
 """An asset gets a warning if all accounts together cannot have this much of it."""
@@ -29,18 +29,23 @@ def warning_of_asset(asset: str, decimals: int) -> str | None:
     )
 
 
-def warning_of_fees(instrument: Instrument, quote: AssetRecord, maker_fee: int, taker_fee: int) -> str | None:
+def warning_of_fees(
+    instrument: Instrument, base: AssetRecord, quote: AssetRecord, maker_fee: int, taker_fee: int
+) -> str | None:
     """Says so if the smallest order, at the lowest price, pays nothing of a fee that is above zero."""
     fee = min((fee for fee in (maker_fee, taker_fee) if fee > 0), default=None)
     if fee is None:
         return None
     quantity = max(instrument.lot_size, instrument.min_quantity or 0)
     notional = max(instrument.tick_size * quantity, instrument.min_notional or 0)
-    cost = notional * 10**quote.decimals // 10 ** (instrument.price_decimals + instrument.quantity_decimals)
-    least_cost = -(-MOST_FEE // fee)
-    if cost >= least_cost:
+    amounts = {quote: notional * 10**quote.decimals // 10 ** (instrument.price_decimals + instrument.quantity_decimals)}
+    if instrument.fee_asset == FeeAsset.RECEIVED:
+        amounts[base] = quantity * 10**base.decimals // 10**instrument.quantity_decimals
+    least = -(-MOST_FEE // fee)
+    sizes = [f"{decimal_text(least, one.decimals)} {one.asset}" for one, amount in amounts.items() if amount < least]
+    if not sizes:
         return None
     return (
         f"the {'taker' if fee == taker_fee else 'maker'} fee of the smallest order in {instrument.symbol} rounds to "
-        f"zero: a trade of less than {decimal_text(least_cost, quote.decimals)} {quote.asset} does not pay it"
+        f"zero: a trade of less than {' or '.join(sizes)} does not pay it"
     )

@@ -88,8 +88,6 @@ def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> by
         return None
     own = respelled(fields, may_add_op=op is None)
     own.update(decided_fields(own, decimals or Decimals()))
-    if "orders" in own:
-        own["orders"] = _orders_in_own_words(own["orders"], own.get("symbol"), decimals or Decimals())
     return None if own == fields else _encoder.encode(own)
 
 
@@ -99,13 +97,23 @@ def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> 
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return orders
     own = [respelled(order, may_add_op=False) for order in given]
-    for order in own:
-        order.update(decided_fields({"symbol": symbol, **order}, decimals))
+    for place, order in enumerate(own):
+        try:
+            order.update(_decided_numbers({"symbol": symbol, **order}, decimals))
+        except InvalidCommandError as error:
+            raise of_list_order(place, error) from error
     return orders if own == given else msgspec.Raw(_encoder.encode(own))
 
 
 def decided_fields(fields: Mapping[str, Source], decimals: Decimals) -> dict[str, Source]:
-    """`Decimals.decided`, for fields that are `Raw` JSON."""
+    """`Decimals.decided`, for fields that are `Raw` JSON. It covers the orders of a list too."""
+    decided = _decided_numbers(fields, decimals)
+    if "orders" in fields:
+        decided["orders"] = _orders_in_own_words(fields["orders"], fields.get("symbol"), decimals)
+    return decided
+
+
+def _decided_numbers(fields: Mapping[str, Source], decimals: Decimals) -> dict[str, Source]:
     decided = decimals.decided({name: value_of_field(raw) for name, raw in fields.items()})
     return {name: msgspec.Raw(_encoder.encode(text)) for name, text in decided.items()}
 

@@ -151,12 +151,17 @@ def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str
     account = account or DEFAULT_ACCOUNT
     orders = []
     for place, item in enumerate(items):
-        defaults = {"symbol": symbol, "account": account, "client_order_id": f"{name}-{place + 1}"}
+        defaults = {"symbol": symbol, "account": account, "client_order_id": id_in_list(name, place)}
         try:
             orders.append(_order_of_list(item, defaults, is_exit=place > 0 and list_type is not ListType.OCO))
         except InvalidCommandError as error:
             raise of_list_order(place, error) from error
     values[:] = [symbol, account, name, list_type, tuple(orders), not_after]
+
+
+def id_in_list(client_list_id: str, place: int) -> str:
+    """The client order id of the order at this place in a list, if it has none of its own."""
+    return f"{client_list_id}-{place + 1}"
 
 
 def _order_of_list(item: object, defaults: dict[str, Any], *, is_exit: bool) -> NewOrder:

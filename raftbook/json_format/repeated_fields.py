@@ -8,22 +8,30 @@ from typing import Final
 
 import msgspec
 
+from raftbook.errors import InvalidCommandError
+
 _fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 def repeated_field(text: bytes) -> str:
-    """A sentence about a field of this object that has two different values. Empty if it has none. O(size).
+    """A sentence about a field with two different values, in this object or in one within it. Else empty. O(size).
 
     Text that is not a JSON object has none. The reader of commands refuses it.
     """
     try:
         if text.count(b":") <= len(_fields_decoder.decode(text)):
             return ""
-        pairs = json.loads(text, object_pairs_hook=list, parse_float=Decimal)
+        json.loads(text, object_pairs_hook=_once_each, parse_float=Decimal)
+    except InvalidCommandError as error:
+        return str(error)
     except (ValueError, ArithmeticError, RecursionError):
-        return ""
+        pass
+    return ""
+
+
+def _once_each(pairs: list[tuple[str, object]]) -> dict[str, object]:
     first: dict[str, object] = {}
     for name, value in pairs:
         if first.setdefault(name, value) != value:
-            return f"the field {name[:36]!r} is given twice, with different values; give it once"
-    return ""
+            raise InvalidCommandError(f"the field {name[:36]!r} is given twice, with different values; give it once")
+    return first

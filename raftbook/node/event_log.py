@@ -170,5 +170,6 @@ def log_executed(result: EntryResult) -> None:
                 log_index=execution.log_index,
                 accepted=execution.accepted,
                 **({} if execution.order is None else {"order_id": execution.order.order_id}),
+                **({"list_id": execution.orders[0].list_id} if execution.orders else {}),
                 **({"reason": reasons[0]} if reasons else {}),
             )

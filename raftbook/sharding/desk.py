@@ -109,8 +109,7 @@ class _ShardVisit(Visit):
         sessions = [await self._session(shard) for shard in routed.shards]
         # A client that asks for "pending" gets its answer as soon as there is one, at the latest when others do.
         answers = [session.send(routed.document, wait_s=request.wait_s or SUBMISSION_WAIT_S) for session in sessions]
-        if routed.is_new and routed.order is not None:
-            self._new_orders[routed.order] = routed.shards[0]
+        self._new_orders |= dict.fromkeys(routed.new_orders, routed.shards[0])
         answer = answers[0] if len(answers) == 1 else asyncio.gather(*answers, return_exceptions=True)
         answer.add_done_callback(partial(self._tell, request, routed))
 
@@ -129,8 +128,8 @@ class _ShardVisit(Visit):
 
     def _tell(self, request: Request, routed: Routed, answer: asyncio.Future[Any]) -> None:
         """Answers with the result of the command in each of its shards."""
-        if routed.order is not None:
-            self._new_orders.pop(routed.order, None)
+        for order in routed.new_orders:
+            self._new_orders.pop(order, None)
         if answer.cancelled():
             return  # The client is gone.
         results = answer.result() if len(routed.shards) > 1 else [answer.exception() or answer.result()]

@@ -20,6 +20,7 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, cast
 
 from msgspec import Meta, Struct
 
+from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.json_format import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field
 from raftbook.json_format.fields import expected_of
@@ -81,16 +82,13 @@ class OrderName(NamedTuple):
 class Routed(NamedTuple):
     """A command as its shard gets it, without the gateway's own fields.
 
-    `shards` is empty where the one that has `order` must be found first. `order` is also that of a new order.
+    `shards` is empty where the one that has `order` must be found first. `new_orders` are those that it enters.
     """
 
     document: dict[str, object]
     shards: tuple[str, ...]
     order: OrderName | None = None
-
-    @property
-    def is_new(self) -> bool:
-        return self.document["op"] == "new"
+    new_orders: tuple[OrderName, ...] = ()
 
 
 class ShardMap:
@@ -146,14 +144,14 @@ class ShardMap:
         if names_an_order or op in OF_EVERY_SHARD:
             shard = _text(document, "shard")
             document.pop("shard", None)
-        order = _order_name(document) if names_an_order or op == "new" else None
+        order = _order_name(document) if names_an_order else None
         if symbol is not None:
             if not SYMBOL_PATTERN.fullmatch(symbol):
                 raise InvalidCommandError(f"symbol: expected {expected_of('symbol')}", "symbol")
             place = self.shard_of(symbol)
             if shard is not None and shard != place:
                 raise InvalidCommandError(f"shard: {symbol} is in {place}; leave one of them out", "shard")
-            return Routed(document, (place,), order)
+            return Routed(document, (place,), order, _new_orders(document, ID_FIELDS[op]) if op in ID_FIELDS else ())
         if shard is not None:
             return Routed(document, (self.checked_name(shard),), order)
         if op in OF_EVERY_SHARD:
@@ -171,6 +169,13 @@ class ShardMap:
             if isinstance(value, str) and not pattern.fullmatch(value):
                 raise InvalidCommandError(f"{name}: expected {expected_of(name)}", name)
         return Routed(document, (), order)
+
+
+def _new_orders(document: dict[str, object], id_field: str) -> tuple[OrderName, ...]:
+    """The orders of a `new` or `new_list`, as far as it names them."""
+    account = _text(document, "account") or DEFAULT_ACCOUNT
+    _text(document, id_field)
+    return tuple(OrderName(account, name) for name in named_order_ids([document]))
 
 
 def _order_name(document: dict[str, object]) -> OrderName | None:
@@ -240,7 +245,8 @@ def join(elements: Sequence[Element], outcomes: Mapping[str, Outcome]) -> list[J
         return cast("list[Json]", joined)
     unknown = [place for place, report in enumerate(joined) if report is None]
     causes = [f"{shard}: {outcome}" for shard, outcome in outcomes.items() if isinstance(outcome, OutcomeUnknownError)]
-    orders = [element.order for place in unknown if isinstance(element := elements[place], Routed)]
+    routed = [element for place in unknown if isinstance(element := elements[place], Routed)]
+    orders = [order for element in routed for order in (element.order, *element.new_orders)]
     raise OutcomeUnknownError(
         f"{len(unknown)} of {len(elements)} commands have no definite answer ({'; '.join(causes)})",
         positions=unknown,

@@ -99,8 +99,7 @@ class Shards:
                 if isinstance(fields, InvalidCommandError):
                     raise fields
                 element = await self.placed(self.map.route(fields), new_orders)
-                if element.is_new and element.order is not None:
-                    new_orders[element.order] = element.shards[0]
+                new_orders |= dict.fromkeys(element.new_orders, element.shards[0])
                 elements.append(element)
             except (InvalidCommandError, ProblemError) as error:
                 elements.append(error)

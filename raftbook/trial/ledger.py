@@ -112,7 +112,8 @@ class Ledger:
                 self.growth_times.append(attempt.answered_at)
 
     def answer_of(self, report: Report) -> Answer:
-        order = report["order"] or {}
+        """The first order of a list stands for it."""
+        order = report.get("order") or next(iter(report.get("orders", ())), None) or {}
         whole = report if self._unknown_field is None else _without(self._unknown_field, report)
         return Answer(
             report["status"] == "accepted",

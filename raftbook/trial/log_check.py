@@ -21,6 +21,7 @@ from raftbook.vocabulary.commands import (
     AddInstrument,
     AddNode,
     Command,
+    NewList,
     NewOrder,
     PromoteNode,
     RaiseLevel,
@@ -33,6 +34,8 @@ from raftbook.vocabulary.types import NO_ORIGIN
 EXAMPLES_SHOWN: Final = 3
 OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode)
 """The commands of a log that no trader sends."""
+_Name = tuple[str, str, int | None]
+"""The account, the client order id and the generation of an order. It is entered at most once."""
 
 
 class LogCheck(NamedTuple):
@@ -127,7 +130,7 @@ class _Check:
     def __init__(self, entries: Sequence[LogEntry], ledger: Ledger) -> None:
         self.found: defaultdict[str, list[object]] = defaultdict(list)
         self.counts: Counter[str] = Counter()
-        self.entered: dict[tuple[str, str], _Copy] = {}
+        self.entered: dict[_Name, _Copy] = {}
         """By account and client order id, the copy that entered the order."""
         self._ledger = ledger
         self._attempts: dict[Command, list[Attempt]] = {}
@@ -173,8 +176,7 @@ class _Check:
         sent = command if command in self._attempts else command._replace(not_after=None)
         self._require(sent in self._attempts, "commands in the log were never submitted", command)
         self._copies.setdefault(sent, []).append(copy)
-        if isinstance(command, NewOrder) and execution.accepted and not report.get("duplicate"):
-            name = (command.account, command.client_order_id)
+        if (name := _name_of(command)) and execution.accepted and not report.get("duplicate"):
             self._require(self.entered.setdefault(name, copy) is copy, _DUPLICATED, name)
 
     def _check_counts(self) -> None:
@@ -197,8 +199,7 @@ class _Check:
                 continue
             copies = [copy for copy in self._copies.get(command, ()) if _tells_of(attempt, answer, copy)]
             self._require(bool(copies), "answers differ from the log", (command, answer))
-            if isinstance(command, NewOrder):
-                name = (command.account, command.client_order_id)
+            if name := _name_of(command):
                 entered = self.entered.get(name)
                 if answer.is_accepted:
                     self._require(entered is not None, _LOST, name)
@@ -219,6 +220,12 @@ class _Check:
                 highest = max(highest, answered[place][1])
                 place += 1
             self._require(index > highest, "commands were executed before an earlier answer's entry", (index, highest))
+
+
+def _name_of(command: Command) -> _Name | None:
+    """Of a new order, or of the first order of a list."""
+    order = command.orders[0] if isinstance(command, NewList) else command
+    return (order.account, order.client_order_id, order.generation) if isinstance(order, NewOrder) else None
 
 
 def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:

@@ -8,10 +8,10 @@ from random import Random
 import pytest
 
 from raftbook.desk import order_search
-from raftbook.desk.order_search import LIVE, Conditions, find_orders
+from raftbook.desk.order_search import Conditions, find_orders
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.simulation.workload import OrderFlow
-from raftbook.vocabulary.types import OrderStatus, Side
+from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus, Side
 from tests.tiers import seeds
 
 ACCOUNTS = ("alice", "bob", "carol")
@@ -55,7 +55,7 @@ async def test_the_orders_found_are_those_of_the_state_at_the_end(seed):
             random.choice([None, ("alice",), ("bob", "carol", "nobody")]),
             random.choice([None, "ACME"]),
             random.choice([None, Side.BUY]),
-            random.choice([LIVE, tuple(OrderStatus), (OrderStatus.FILLED,), (OrderStatus.CANCELED,)]),
+            random.choice([LIVE_STATUSES, tuple(OrderStatus), (OrderStatus.FILLED,), (OrderStatus.CANCELED,)]),
             random.choice([0, market.exchange.registry.last_order_id - 100]),
         )
         wanted = random.choice([1, 20, 1_000])
@@ -72,7 +72,7 @@ async def test_the_orders_found_are_those_of_the_state_at_the_end(seed):
 async def test_others_have_their_turn_after_every_slice():
     market = Market(1)
     known = len(market.exchange.registry.orders)
-    await find_orders(market.exchange, Conditions(None, "NONE", None, LIVE, 0), 1, market.turn)
+    await find_orders(market.exchange, Conditions(None, "NONE", None, LIVE_STATUSES, 0), 1, market.turn)
     assert market.turns == known // 10
 
 

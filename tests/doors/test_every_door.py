@@ -13,10 +13,11 @@ from raftbook.desk.mass_cancels import AT_ONCE
 from raftbook.json_format import command_from_json, dumps
 from raftbook.vocabulary.commands import RevokeKey
 from tests.binance.ws_client import WsClient
-from tests.doors.traders import ACCEPTED, DOORS, NOT_ALLOWED, NOT_TAKEN, ORDER, REFUSED, TOO_OFTEN, UNKNOWN
+from tests.doors.traders import ACCEPTED, DOORS, NOT_ALLOWED, NOT_TAKEN, ORDER, REFUSED, TOO_OFTEN, UNKNOWN, V1_DOORS
 from tests.support.keyed_venue import ALICE, ALICES_READER, KEYS, config_with_keys
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.money import MONEY
+from tests.support.sample_orders import bracket
 from tests.support.server import free_listener, serve, with_binance
 from tests.support.stream_client import open_deaf_stream, open_stream
 
@@ -128,6 +129,37 @@ async def test_a_large_mass_cancel_takes_several_entries_and_its_answer_has_ever
         index = service.state.index
         assert (await door.cancel_all(), orders_of(service)) == (AT_ONCE + 10, 0)
         assert service.state.index > index + 1
+
+
+# --- Lists ------------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("kind", V1_DOORS, ids=lambda door: door.__name__)
+async def test_a_list_keeps_to_roles_accounts_and_rates_and_shows_no_names_of_others(kind):
+    pair = [
+        {"side": "sell", "quantity": "5", "price": "100"},
+        {"side": "sell", "quantity": "5", "order_type": "stop", "stop_price": "90"},
+    ]
+    bobs = command(op="new_list", **bracket("secret", list_type="oco", symbol="SPOT", account="bob", orders=pair))
+    service = await node_with(config_with_keys(key_requests_per_s=10), *KEYS, bobs)
+    alices = bracket(symbol="SPOT")
+    async with serve(with_binance(service)) as url:
+        async with kind.open(url, service, ALICES_READER, 30) as door:
+            assert (await door.link(alices))["code"] == "forbidden"
+        async with kind.open(url, service, ALICE, 30) as door:
+            assert (await door.link({**alices, "account": "bob"}))["code"] == "forbidden"
+            first, copy = await door.link(alices), await door.link(alices)
+            refused = await door.link({**alices, "client_list_id": "l2", "symbol": "NONE"})
+            assert await door.buy() == TOO_OFTEN  # Four requests, which count for ten.
+
+    assert [order["status"] for order in first["orders"]] == ["filled", "open", "untriggered"]
+    kinds = [event["event"] for event in first["events"]]
+    assert kinds == [*["order_accepted"] * 3, "trade", *["order_activated"] * 2]
+    assert (copy["duplicate"], copy["orders"]) == (True, first["orders"])
+    assert (refused["reason"], refused["orders"]) == ("unknown_symbol", [])
+    assert not any("order" in report for report in (first, copy, refused))
+    assert not any(name in json.dumps([first, copy]) for name in ("bob", "secret"))
+    assert (orders_of(service), service.state.exchange.orders("bob")) == (2, [])
 
 
 # --- Feeds ------------------------------------------------------------------------------------------------------------

@@ -69,6 +69,11 @@ class Http:
         """Enters an order of alice. Returns its outcome."""
         return _outcome((await self._client.post("/v1/orders", json=ORDER, params=self._wait)).json())
 
+    async def link(self, fields: dict) -> dict:
+        """Enters a list. Returns its report, or a problem. Only the doors of /v1 have this."""
+        answer = (await self._client.post("/v1/order-lists", json=fields, params=self._wait)).json()
+        return answer.get("report", answer)
+
     async def cancel_all(self) -> int:
         """Returns how many canceled orders the answer has."""
         return _canceled((await self._client.delete("/v1/orders", params={"account": "alice"})).json())
@@ -83,6 +88,9 @@ class HttpBatch(Http):
 
     async def buy(self) -> str:
         return _outcome(await self._submit({"op": "new", **ORDER}, **self._wait))
+
+    async def link(self, fields: dict) -> dict:
+        return await self._submit({"op": "new_list", **fields}, **self._wait)
 
     async def cancel_all(self) -> int:
         return _canceled(await self._submit({"op": "cancel_all", "account": "alice"}))
@@ -108,6 +116,10 @@ class Stream:
         except ConnectionClosed as closed:
             return {4001: NOT_ALLOWED}[closed.rcvd.code]
         return _outcome(answer.get("error") or answer["report"])
+
+    async def link(self, fields: dict) -> dict:
+        answer = await self._ask("new_list", fields, self._wait_s)
+        return answer.get("error") or answer["report"]
 
     async def cancel_all(self) -> int:
         return _canceled((await self._ask("cancel_all", {"account": "alice"}, 6))["report"])
@@ -168,4 +180,5 @@ class BinanceWebSocket(BinanceHttp):
         return len(await self._client.done("openOrders.cancelAll", **self._client.signed(symbol="SPOT")))
 
 
-DOORS = (Http, HttpBatch, Stream, CborStream, BinaryStream, BinanceHttp, BinanceWebSocket)
+V1_DOORS = (Http, HttpBatch, Stream, CborStream, BinaryStream)
+DOORS = (*V1_DOORS, BinanceHttp, BinanceWebSocket)

@@ -9,7 +9,7 @@ from raftbook.sharding.shard_map import OrderName, Routed, join, split
 
 
 def to(*shards, order=None):
-    return Routed({"op": "new"}, shards, order)
+    return Routed({"op": "new"}, shards, None, () if order is None else (order,))
 
 
 def report(number, status="accepted", **fields):

@@ -14,7 +14,7 @@ from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, Unreac
 from raftbook.sharding.shards import problem_from
 from tests.sharding.conftest import Link
 from tests.support.memory_node import ORIGIN
-from tests.support.sample_orders import ACME, order, sell
+from tests.support.sample_orders import ACME, bracket, order, sell
 
 if TYPE_CHECKING:
     import httpx
@@ -429,3 +429,12 @@ async def test_a_shard_that_was_restored_gets_no_orders_and_the_others_go_on(mar
     both = await market.http.post("/v1/commands", json=[command("new", order("a1")), command("new", beta("b3"))])
     assert [report["status"] for report in both.json()] == ["accepted", "rejected"]
     assert south.taken == taken
+
+
+async def test_a_list_goes_to_the_shard_of_its_symbol_and_so_does_a_cancel_that_follows_it(market):
+    report = (await market.http.post("/v1/order-lists", json=bracket(symbol="BETA"))).json()
+    assert (report["shard"], len(report["orders"])) == ("south", 3)
+    cancel = {"op": "cancel", "account": "alice", "client_order_id": "l2-3"}
+    reports = (await market.http.post("/v1/commands", json=[command("new_list", bracket("l2")), cancel])).json()
+    assert [(one["shard"], one["status"], len(one["events"])) for one in reports] == [("north", "accepted", 3)] * 2
+    assert len((await market.http.get("/v1/orders", params={"status": "inactive"})).json()) == 2

@@ -58,10 +58,11 @@ def test_the_numbers_of_a_command_stay_as_they_were_written():
 def test_an_order_is_known_by_its_account_and_its_id():
     assert MAP.route({"op": "cancel", "client_order_id": "a1"}).order == OrderName("default", "a1")
     assert MAP.route({"op": "replace", "account": "bob", "order_id": 7}).order == OrderName("bob", 7)
-    assert MAP.route({"op": "new", "symbol": "ACME", "account": "bob", "client_order_id": "a1"}).order == OrderName(
-        "bob", "a1"
-    )
-    assert MAP.route({"op": "new", "symbol": "ACME", "account": None, "client_order_id": None}).order is None
+    new = {"op": "new", "symbol": "ACME", "account": "bob", "client_order_id": "a1"}
+    assert MAP.route(new).new_orders == (OrderName("bob", "a1"),)
+    assert MAP.route({**new, "account": None, "client_order_id": None}).new_orders == ()
+    linked = {"op": "new_list", "symbol": "ACME", "client_list_id": "b", "orders": [{}, {"ClOrdID": "own"}, 7]}
+    assert [order.name for order in MAP.route(linked).new_orders] == ["b-1", "own", "b-3"]
 
 
 @pytest.mark.parametrize(

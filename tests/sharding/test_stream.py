@@ -21,7 +21,7 @@ from raftbook.sharding.shard_map import Shard, ShardMap
 from raftbook.sharding.shards import Upstream
 from tests.sharding.conftest import SYMBOLS, add_instruments
 from tests.support.memory_node import MemoryNode, make_config
-from tests.support.sample_orders import order, sell
+from tests.support.sample_orders import bracket, order, sell
 from tests.support.server import free_listener, serve, url_of
 from tests.support.stream_client import open_stream
 
@@ -275,3 +275,11 @@ async def test_the_shard_decides_a_number_with_two_readings(streams):
             assert (await door.submit({"op": "new", **beta(name, quantity="1,500")}))["order"]["quantity"] == "1500"
             replace = {"op": "replace", "account": "alice", "client_order_id": name, "quantity": "2,500"}
             assert (await door.submit(replace))["order"]["quantity"] == "2500"
+
+
+async def test_a_list_is_entered_and_canceled_without_waiting_between(streams):
+    async with open_stream(streams.url) as client:
+        await client.say("new_list", encoding="cbor", **bracket(symbol="BETA"))
+        await client.say("cancel", account="alice", client_order_id="l1-2")
+        entered, canceled = [(await client.hear())["report"] for _ in range(2)]
+    assert (len(entered["orders"]), canceled["shard"], len(canceled["events"])) == (3, "south", 3)

@@ -36,3 +36,14 @@ def order(client_order_id="a1", **fields):
 
 def sell(client_order_id="b1", **fields):
     return order(client_order_id, account="bob", side="sell", **fields)
+
+
+def bracket(client_list_id="l1", **fields):
+    """Buys 5 at 100, and then sells them at 110 or on a stop at 95."""
+    orders = [
+        {"side": "buy", "price": "100", "quantity": "5"},
+        {"side": "sell", "price": "110"},
+        {"side": "sell", "order_type": "stop", "stop_price": "95"},
+    ]
+    names = {"symbol": "ACME", "account": "alice", "client_list_id": client_list_id}
+    return {"list_type": "otoco", **names, "orders": orders, **fields}

@@ -89,7 +89,7 @@ def test_an_accepted_order_that_no_log_holds(run):
     (record,) = run.ledger.add([order("a9")])
     run.ledger.reported(run.ledger.attempt(record, "n1"), run.attempt().report)
     assert run.check().lost == 1
-    assert "('alice', 'a9')" in run.problems()
+    assert "('alice', 'a9', None)" in run.problems()
 
 
 def test_an_order_that_was_entered_twice():
@@ -98,8 +98,8 @@ def test_an_order_that_was_entered_twice():
     ioc = order("a1", time_in_force=TimeInForce.IOC)
     check = Run(ioc, *others, ioc).check()
     assert check.duplicated == 1
-    assert "1 orders were entered more than once, such as ('alice', 'a1')" in check.problems
-    assert "1 orders have another id in the log, such as ('alice', 'a1')" in check.problems
+    assert "1 orders were entered more than once, such as ('alice', 'a1', None)" in check.problems
+    assert "1 orders have another id in the log, such as ('alice', 'a1', None)" in check.problems
 
 
 @pytest.mark.parametrize("place", [NEW, CANCEL])

@@ -20,7 +20,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 
 IS_COMPILED: Final = not command_bytes.__file__.endswith(".py")
 """As plain Python, binary costs a client more than JSON on the same WebSocket."""
-_ORDER_OPERATIONS: Final = ("new", "cancel", "replace")
+_ORDER_OPERATIONS: Final = ("new", "new_list", "cancel", "replace")
 _KNOWN_LEVELS: Final = [str(level) for level in range(1, NEWEST_LEVEL + 1)]
 
 
@@ -37,7 +37,7 @@ class _Undecided(Decimals):
 
 
 def order_bytes(document: Mapping[str, object]) -> bytes | None:
-    """A new order, cancel or replace in the bytes of the log.
+    """A new order, list, cancel or replace in the bytes of the log.
 
     Returns None for other commands, and for those that only a node can read or explain. They are sent as JSON.
     """

@@ -77,6 +77,26 @@ COMMAND_ENDPOINTS: Final = (
         example={**_NEW, "quantity": "5"},
     ),
     *_endpoints(
+        "new_list",
+        "Orders",
+        """Enters two or three linked orders, all or none. The report has `orders` in place of `order`.
+
+        Without `client_list_id` the list gets a random one. A list sent again with the same `client_list_id` is not
+        entered twice: the answer has the current state of its orders. To cancel a list, cancel any of its orders.""",
+        ("POST", "/v1/order-lists"),
+        example={
+            "list_type": "otoco",
+            "symbol": "ACME",
+            "account": "alice",
+            "client_list_id": "b1",
+            "orders": [
+                {"side": "buy", "price": "100", "quantity": "5"},
+                {"side": "sell", "price": "110"},
+                {"side": "sell", "order_type": "stop", "stop_price": "95"},
+            ],
+        },
+    ),
+    *_endpoints(
         "replace",
         "Orders",
         """Changes an order. Fields that are not given stay as they are. The account is `default` if none is
@@ -90,7 +110,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "cancel",
         "Orders",
-        """Cancels an order. The account is `default` if none is given.
+        """Cancels an order, and the other orders of its list. The account is `default` if none is given.
 
         With `symbol`, the order is canceled only if it is in that instrument.""",
         ("DELETE", BY_ID, ACCOUNT, SYMBOL, VALID_FOR),

@@ -23,7 +23,7 @@ from raftbook.json_format.forms import FORMS
 from raftbook.security.signing import KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 from raftbook.server.formats.media_types import CBOR, JSON
 from raftbook.server.formats.problems import LOG_INDEX_HEADER
-from raftbook.vocabulary.commands import TABLE, RaiseLevel
+from raftbook.vocabulary.commands import TABLE, NewList, RaiseLevel
 from raftbook.vocabulary.types import Role
 
 Json = dict[str, Any]
@@ -37,7 +37,8 @@ Send the header `Raftbook-Cluster-Id` of the first answer with every request: a 
 
 Bodies and answers are JSON or, with the same fields, CBOR (`Content-Type`, `Accept`). Prices and quantities are decimal
 strings, times are nanoseconds since the epoch. Errors are `application/problem+json` (RFC 9457); programs should test
-their `code`. If an answer is lost, send the command again, to any node, with the same `client_order_id`.
+their `code`. If an answer is lost, send the command again, to any node, with the same `client_order_id`
+or `client_list_id`.
 
 Feeds and order entry over WebSocket are at `/v1/stream`.
 """
@@ -46,11 +47,11 @@ _ORDER_IDS: Final = frozenset({"order_id", "client_order_id"})
 _EITHER: Final = {
     "CancelOrderForm": ("client_order_id", "order_id"),
     "ReplaceOrderForm": ("client_order_id", "order_id"),
-    "NewOrderForm": ("quantity", "spend"),
+    "NewOrderForm": ("quantity", "spend", "proceeds"),
 }
-"""A command has exactly one of these two fields."""
+"""A command has exactly one of these fields."""
 
-_APART: Final = tuple(row.op for row in TABLE if row.level > 1 or row.kind is RaiseLevel)
+_APART: Final = tuple(row.op for row in TABLE if (row.level > 1 and row.kind is not NewList) or row.kind is RaiseLevel)
 """Commands that the schema of several commands leaves out."""
 
 _ONE_END: Final = {

@@ -10,7 +10,7 @@ from msgspec import Raw
 from starlette.requests import Request
 
 from raftbook.desk.disclosure import is_own
-from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
+from raftbook.desk.order_search import Conditions, find_orders, known_count
 from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import problem_codes
 from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
@@ -34,6 +34,7 @@ from raftbook.errors import NotHeldError, ProblemError
 from raftbook.history.items import ended_order_of
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import answers as documents
+from raftbook.json_format.numbers import decimal_text
 from raftbook.json_format.report_text import order_text
 from raftbook.near_names import MOST_COMPARED, nearest
 from raftbook.server.formats.problems import malformed
@@ -41,7 +42,7 @@ from raftbook.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import OrderStatus
+from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus
 
 MAX_ORDERS_PER_ANSWER: Final = 10_000
 NEXT_HEADER: Final = "Raftbook-Next-Order-Id"
@@ -50,15 +51,15 @@ _TAG: Final = "Orders"
 _ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
 _STATUSES: Final = {
     **{status.label: (status,) for status in OrderStatus},
-    "open": LIVE,
+    "open": LIVE_STATUSES,
     "closed": _ENDED,
     "all": tuple(OrderStatus),
 }
-"""The statuses that each value of `status` selects. Open orders include untriggered stops."""
+"""The statuses that each value of `status` selects. Open orders include untriggered stops and inactive exits."""
 
 _STATUS: Final = choice_parameter(
     "status",
-    "`open` returns all orders that can still trade, including stop orders that are not triggered yet. "
+    "`open` returns all orders that can still trade, also `untriggered` stops and `inactive` exits. "
     "`closed` returns all that have ended, from the history.",
     _STATUSES,
     "open",
@@ -122,7 +123,7 @@ class OrderReadHandlers(Handlers):
         headers={NEXT_HEADER: "If there are more orders: the order id of the next page (`from_order_id`).", **HEADERS},
     )
     async def list_orders(self, request: Request, query: Query) -> Reading | Answer:
-        """Orders by rising order id. Without `status`, the answer has open and untriggered orders.
+        """Orders by rising order id. Without `status`, the answer has all orders that have not ended.
 
         The exchange remembers the last 10,000 orders of an account that have ended. The history has older ones, in the
         order in which they ended: with the status `closed`, or if you set `sort`, `cursor` or a time.
@@ -144,7 +145,9 @@ class OrderReadHandlers(Handlers):
             exchange = state.exchange
             page = await find_orders(exchange, conditions, limit + 1, self._desk.slices.turn)
             headers = {NEXT_HEADER: str(page[limit].order_id)} if len(page) > limit else {}
-            listed = Items(page[:limit], lambda order: _text(order, exchange.instruments))
+            # The orders are written later, when the trigger prices may have moved.
+            triggers = {one.order_id: exchange.trigger_price(one.order_id) for one in page if one.trailing_since}
+            listed = Items(page[:limit], lambda one: _text(one, triggers.get(one.order_id), exchange.instruments))
             return Answer(listed, state.index, headers=headers)
 
         return Reading(known_count(exchange, conditions), read)
@@ -181,7 +184,7 @@ class OrderReadHandlers(Handlers):
         # Do not reveal that an order of another account exists.
         if order is None or not caller.is_for(order.account) or (account is not None and order.account != account):
             raise _unknown_order(exchange, account, name)
-        return Answer(_text(order, exchange.instruments), log_index)
+        return Answer(_text(order, exchange.trigger_price(order.order_id), exchange.instruments), log_index)
 
 
 def is_about_ended(query: Query) -> bool:
@@ -199,5 +202,9 @@ def _unknown_order(exchange: Exchange, account: str | None, name: int | str) -> 
     return ProblemError(404, "unknown_order", detail, members={"near": near})
 
 
-def _text(order: OrderState, instruments: Mapping[str, Instrument]) -> Raw:
-    return Raw(order_text(encode_plain(order), instruments))
+def _text(order: OrderState, trigger_price: int | None, instruments: Mapping[str, Instrument]) -> Raw:
+    text = order_text(encode_plain(order), instruments)
+    if trigger_price is None:
+        return Raw(text)
+    price = decimal_text(trigger_price, instruments[order.symbol].price_decimals)
+    return Raw(b'%s,"trigger_price":"%s"}' % (text[:-1], price.encode()))

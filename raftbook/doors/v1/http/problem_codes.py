@@ -15,7 +15,6 @@ _OF_CANCELED_ORDERS: Final = frozenset(
         Reason.REQUESTED,
         Reason.IOC,
         Reason.FOK,
-        Reason.NO_LIQUIDITY,
         Reason.REPLACED_TO_ZERO,
         Reason.MASS_CANCEL,
         Reason.SELF_TRADE,
@@ -23,6 +22,8 @@ _OF_CANCELED_ORDERS: Final = frozenset(
         Reason.ICEBERG_REFRESH,
         Reason.VOLATILITY,
         Reason.CANCEL_AFTER,
+        Reason.OCO,
+        Reason.TRAILING,
     }
 )
 """Reasons of events. They never refuse a command."""

@@ -34,7 +34,7 @@ def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> 
         503,
         "outcome_unknown",
         f"not executed within {wait_s:g} s, but it still may be; ask again at {where}, or submit it again with "
-        "the same client_order_id",
+        "the same client_order_id or client_list_id",
         members={"report": report},
         retry_after_s=1.0,
     )

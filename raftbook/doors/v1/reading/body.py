@@ -38,7 +38,7 @@ PART: Final = 250
 """How many commands of an array are read in one turn of the loop. It takes 2 ms in JSON, 4 ms in CBOR."""
 
 _MAX_DEPTH: Final = 4
-"""An array of maps of plain values needs two. The accounts of a key need one more."""
+"""An array of maps of plain values needs two. The orders of a list need two more."""
 _BREAK: Final = b"\xff"
 _INDEFINITE: Final = 31
 _LENGTH_BYTES: Final = {24: 1, 25: 2, 26: 4, 27: 8}

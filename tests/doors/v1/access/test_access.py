@@ -72,6 +72,7 @@ NEEDED = {
     "PATCH /v1/orders/{order_id}": Role.TRADE,
     "POST /v1/accounts/{account}/cancel-after": Role.TRADE,
     "POST /v1/commands": Role.TRADE,
+    "POST /v1/order-lists": Role.TRADE,
     "POST /v1/orders": Role.TRADE,
     "DELETE /v1/cluster/nodes/{node_id}": Role.ADMIN,
     "DELETE /v1/keys/{key_id}": Role.ADMIN,

@@ -110,6 +110,7 @@ async def test_an_asset_whose_largest_total_is_below_a_million_gets_a_warning(ht
         ({"taker_fee": "0.1", "min_notional": "9.99"}, "less than 10.00 USD"),
         ({"taker_fee": "0.1", "min_notional": "10"}, None),
         ({"taker_fee": "0.1", "min_quantity": "1000"}, None),
+        ({"taker_fee": "0.1", "min_notional": "10", "fee_asset": "received"}, "less than 1000 COIN does"),
         ({"taker_fee": "0.1", "maker_fee": "0.03", "min_notional": "10"}, "the maker fee"),
         ({"taker_fee": "0.1", "maker_fee": "-0.03", "min_notional": "10"}, None),
         ({}, None),

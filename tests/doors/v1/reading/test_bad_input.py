@@ -405,7 +405,7 @@ async def test_the_trading_statuses_and_the_statuses_of_orders_are_listed_whole(
     assert "expected trading or closed" in problem["detail"]
     problem = await refused(http, service, "GET", "/v1/orders?status=xyz")
     assert (
-        "is not valid; expected open, filled, canceled, rejected, expired, untriggered, closed or all"
+        "is not valid; expected open, filled, canceled, rejected, expired, untriggered, inactive, closed or all"
         in problem["detail"]
     )
 

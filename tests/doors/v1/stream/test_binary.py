@@ -154,7 +154,7 @@ async def test_a_thousand_commands_fit_a_message_and_their_answers_come_in_sever
         (order(side=3), "side is none of the numbers"),
         (order(account="a b"), "account must be 1 to 36 of"),
         (order() + b"\0", "bytes after the end"),
-        (encode_command(Tick()), "must be new, cancel, cancel_all, replace or cancel_after; send other"),
+        (encode_command(Tick()), "must be new, cancel, cancel_all, replace, cancel_after or new_list; send other"),
     ],
 )
 async def test_bytes_that_are_no_command_of_a_trader_are_refused_and_the_others_are_entered(command, detail):

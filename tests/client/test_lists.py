@@ -1,0 +1,46 @@
+"""Lists of orders: each gets its id once, so a copy is never entered."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import pytest
+
+from raftbook.client.arguments import as_document
+from raftbook.client.submitting import Delivery, may_be_repeated
+from raftbook.client.transport.binary import order_bytes
+from raftbook.errors import OutcomeUnknownError
+from tests.support.sample_orders import bracket
+
+
+async def test_a_list_that_is_sent_to_both_nodes_is_entered_once(client, nodes, monkeypatch):
+    monkeypatch.setattr("raftbook.client.submitting.ATTEMPT_WAIT_S", 0.01)
+    answered, pending = Delivery.answered, []
+
+    def resume_after_two(delivery, positions, reports):
+        pending.extend(report for report in reports if report["status"] == "pending")
+        if len(pending) == 2:
+            nodes.service.resume()
+        answered(delivery, positions, reports)
+
+    monkeypatch.setattr(Delivery, "answered", resume_after_two)
+    nodes.service.stall()
+    report = await client.submit_list("otoco", bracket()["orders"], symbol="ACME", account="alice")
+    assert report["duplicate"]
+    assert await client.orders() == report["orders"]
+    assert await client.orders(status="inactive") == report["orders"][1:]
+
+
+def test_its_document_is_complete_and_does_not_follow_the_orders_of_the_caller():
+    command = {"op": "new_list", **bracket(None)}
+    command["orders"][0]["expire_time"] = datetime.fromtimestamp(2_000_000_000, UTC)
+    document = as_document(command)
+    command["orders"][1]["price"] = "1"
+    assert (document["orders"][0]["expire_time"], document["orders"][1]["price"]) == (2 * 10**18, "110")
+    assert (may_be_repeated(command), may_be_repeated(document)) == (False, True)
+    assert order_bytes(document) is not None
+
+    name = document["client_list_id"]
+    with pytest.raises(OutcomeUnknownError, match=f"the same client_list_id, here {name}") as raised:
+        raise Delivery([document]).outcome_unknown("lost")
+    assert list(raised.value.client_order_ids) == [f"{name}-1", f"{name}-2", f"{name}-3"]
