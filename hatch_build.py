@@ -32,6 +32,7 @@ COMPILED: Final = (
     "raftbook/state_machine.py",
     "raftbook/intake.py",
     "raftbook/market_data/minutes.py",
+    "raftbook/history/money/sums.py",
     "raftbook/history/postings.py",
     "raftbook/history/selection.py",
     # An order's way in and its report's way out.

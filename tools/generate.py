@@ -41,6 +41,7 @@ TYPES: Final[Mapping[str, Any]] = {
     "RefusedListOrder": answers.RefusedListOrder,
     "Trade": answers.Trade,
     "Fill": answers.Fill,
+    "LedgerLine": answers.LedgerLine,
     "Candle": answers.Candle,
     "Candles": answers.Candles,
     "Report": answers.Report,

@@ -38,11 +38,15 @@ FILL_COLUMNS: Final = (
 )
 ENDED_ORDER_COLUMNS: Final = (*ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason")
 TRANSFER_COLUMNS: Final = ("timestamp", "op", "account", "to_account", "asset", "amount", "reference", "log_index")
+LEDGER_COLUMNS: Final = (
+    *("timestamp", "account", "asset", "amount", "balance", "cause", "trade_id", "symbol", "order_id", "reference"),
+    *("other_account", "log_index"),
+)
 BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit", "free")
 
 _TEXTS: Final = (
     *("client_order_id", "account", "to_account", "asset", "reference", "symbol", "origin", "reason", "detail"),
-    "fee_asset",
+    *("fee_asset", "other_account"),
 )
 _PLAIN_TEXT: Final = re.compile(
     r"(?!(true|false|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[ ./-]?[0-9]+)$)[a-z_]", re.IGNORECASE
@@ -130,6 +134,7 @@ COLUMNS: Final = {
     "orders": ENDED_ORDER_COLUMNS,
     "trades": TRADE_COLUMNS,
     "transfers": TRANSFER_COLUMNS,
+    "ledger": LEDGER_COLUMNS,
 }
 _ROWS_PER_GROUP: Final = 100_000
 _ENDINGS: Final = {**{f".{member}": member for member in Format}, ".ndjson": Format.JSONL, ".pq": Format.PARQUET}
@@ -226,10 +231,11 @@ def _parquet(path: Path, what: str) -> Iterator[Callable[[Json], object]]:
         "orders": answers.EndedOrder,
         "trades": answers.Trade,
         "transfers": answers.TransferDone,
+        "ledger": answers.LedgerLine,
     }
 
     def type_of(name: str, hint: Any) -> Any:
-        if get_origin(hint) is Union:  # With UNSET: the field may be missing.
+        if get_origin(hint) is Union:  # The field may be missing or null.
             hint = get_args(hint)[0]
         if name in TIME_FIELDS:
             return pa.timestamp("ns", tz="UTC")
@@ -250,7 +256,7 @@ def _parquet(path: Path, what: str) -> Iterator[Callable[[Json], object]]:
             rows.clear()
 
     def write(document: Json) -> None:
-        rows.append({**document, **{name: float(document[name]) for name in floats if name in document}})
+        rows.append({**document, **{name: float(document[name]) for name in floats if document.get(name) is not None}})
         if len(rows) == _ROWS_PER_GROUP:
             flush()
 

@@ -71,6 +71,7 @@ __all__ = [
     "IndexedDigest",
     "Indication",
     "Instrument",
+    "LedgerLine",
     "Level",
     "LiveBook",
     "LocalBook",

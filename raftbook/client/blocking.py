@@ -386,6 +386,7 @@ class SyncClient(Blocking[RaftbookClient]):
     trades = blocking(RaftbookClient.trades)
     candles = blocking(RaftbookClient.candles)
     fills = blocking(RaftbookClient.fills)
+    ledger = blocking(RaftbookClient.ledger)
     history = made_from(RaftbookClient.history, LoopThread.iterate)
     instruments = blocking(RaftbookClient.instruments)
     account = blocking(RaftbookClient.account)

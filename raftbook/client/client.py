@@ -52,6 +52,7 @@ if TYPE_CHECKING:
         Cluster,
         Fill,
         Instrument,
+        LedgerLine,
         Node,
         Order,
         OrderBook,
@@ -507,20 +508,40 @@ class RaftbookClient:
         period = times(from_time=from_time, to_time=to_time)
         return documents_of(await self._read("/v1/fills", read, **names, **period, limit=str(limit)))
 
+    async def ledger(
+        self,
+        *,
+        account: str | None = None,
+        asset: str | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+        limit: int = 100,
+        **read: Unpack[ReadOptions],
+    ) -> Table[LedgerLine]:
+        """Returns the movements of an account's money with the balance after each, newest first, at most `limit`.
+
+        `account` may be left out if the key is for only one. The times are as in `fills`. For more, use `history`.
+        """
+        period = times(from_time=from_time, to_time=to_time)
+        names = given(account=account, asset=asset)
+        return documents_of(await self._read("/v1/ledger", read, **names, **period, limit=str(limit)))
+
     async def history(
         self,
-        what: Literal["fills", "orders", "trades", "transfers"],
+        what: Literal["fills", "orders", "trades", "transfers", "ledger"],
         *,
         account: str | None = None,
         symbol: str | None = None,
+        asset: str | None = None,
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
     ) -> AsyncIterator[Table[Any]]:
-        """Yields pages of the whole history, oldest first: fills, ended orders, trades or transfers.
+        """Yields pages of the whole history, oldest first: fills, ended orders, trades, transfers or a ledger.
 
-        `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if something may be missing.
+        `asset` is only for a ledger. `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if
+        something may be missing.
         """
-        names = given(account=account, symbol=symbol, status="closed" if what == "orders" else None)
+        names = given(account=account, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
         period = times(from_time=from_time, to_time=to_time)
         cursor: str | None = None
         while True:

@@ -252,6 +252,28 @@ class Fill(TypedDict):
     closes_order: NotRequired[bool]
 
 
+class LedgerLine(TypedDict):
+    """An account got `amount` of an asset, or paid it if that is negative. Afterwards it had `balance`.
+
+    `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
+    `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. The other
+    causes have a `reference`, and a `transfer` has the `other_account`.
+    """
+
+    log_index: int
+    timestamp: int
+    account: str
+    asset: str
+    amount: str
+    balance: str | None
+    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer"]
+    trade_id: NotRequired[int]
+    symbol: NotRequired[str]
+    order_id: NotRequired[int]
+    reference: NotRequired[str]
+    other_account: NotRequired[str]
+
+
 class Candle(TypedDict):
     """The trades of one interval, which begins at `start`. Takers bought `taker_buy_volume` of the `volume`.
 

@@ -12,6 +12,7 @@ have come to the same index give the same answers.
     sections.py      the index: a tree of these notes
     conversion.py    the files of earlier releases
     store.py         the database
+    ledger.py        the changes of an account's balances, and the balance after each
     questions.py     what can be asked, and how it is found
     confirmation.py  how much of a file belongs to this node's log
     mending.py       fills a gap, in a copy of the file

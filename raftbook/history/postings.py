@@ -5,7 +5,9 @@ a block, which is its position in its section (sections.py).
 
 | name of the row | key | class |
 |---|---|---|
-| an account, or ANYBODY | a hash of the symbol | trades, transfers, lists, or ended orders of one status and side |
+| an account, or ANYBODY | a hash of the symbol | TRADES, SETTLED, LISTS, or ended orders of one status and side |
+| the same | a hash of the asset | TRANSFERS |
+| COLLECTED | a hash of the symbol | the side that paid or got a fee |
 | `young_row` or `old_row` | the last bits of an order id | ORDER: fills, changes or the end of this order |
 
 An order is "young" in the section in which it was accepted, and "old" in all later sections.
@@ -22,6 +24,7 @@ from zlib import crc32
 from librt.strings import BytesWriter, read_i32_le, write_i32_le
 
 from raftbook.history.items import ACCEPTED, PREVENTED, decode_match, decode_transfer, head_of
+from raftbook.history.money.sums import COLLECTED, Sums
 from raftbook.history.selection import Fields, order_id_in
 from raftbook.vocabulary.codes import (
     BUY,
@@ -58,7 +61,8 @@ ORDER: Final = 0
 TRADES: Final = 1
 TRANSFERS: Final = 2
 LISTS: Final = 3
-"""The higher classes are those of ended orders."""
+SETTLED: Final = 4
+"""Trades that were backed by money. TRADES are the others. The higher classes are those of ended orders."""
 
 ANYBODY: Final = "*"
 YOUNG: Final = "!"
@@ -71,8 +75,9 @@ def class_of_ends(status: int, side: int) -> int:
     return 2 * status + side
 
 
-def symbol_key(symbol: str) -> int:
-    return crc32(symbol.encode()) & _KEY_MASK
+def name_key(name: str) -> int:
+    """The key of a symbol or an asset."""
+    return crc32(name.encode()) & _KEY_MASK
 
 
 def order_key(order_id: i64) -> i64:
@@ -89,8 +94,8 @@ def old_row(order_id: int) -> str:
     return f"#{order_id >> _ORDER_BITS}"
 
 
-def places_in(row: bytes, key: i64, classes: i64) -> list[int]:
-    """The places of the postings with this key, or with NONE any key, and a class whose bit is set in `classes`."""
+def places_in(row: bytes, keys: set[int] | None, classes: i64) -> list[int]:
+    """The places of the postings with one of the keys (None: any), and a class whose bit is set in `classes`."""
     places: list[int] = []
     last: i64 = NONE
     at: i64
@@ -98,7 +103,7 @@ def places_in(row: bytes, key: i64, classes: i64) -> list[int]:
         signed: int = read_i32_le(row, at)
         posting: i64 = signed
         tag = posting >> _PLACE_BITS
-        if (key == NONE or tag >> _CLASS_BITS == key) and classes >> (tag & _CLASS_MASK) & 1:
+        if classes >> (tag & _CLASS_MASK) & 1 and (keys is None or tag >> _CLASS_BITS in keys):
             place = posting & _PLACE_MASK
             if place != last:
                 last = place
@@ -129,6 +134,27 @@ def orders_changed_by(item: bytes) -> list[int]:
     return [order_id_in(item)] if kind in (ORDER_REPLACED, ORDER_TRIGGERED) else []
 
 
+def add_money(sums: Sums, items: list[bytes]) -> None:
+    """Add the trades and transfers among these items."""
+    fields = Fields()
+    for item in items:
+        kind: i64 = kind_of(item)
+        if kind == TRADE:
+            fields.read_trade(item)
+            if fields.is_settled:
+                _add_trade(sums, fields)
+        elif kind == TRANSFERRED:
+            sums.add_transfer(decode_transfer(item))
+
+
+def _add_trade(sums: Sums, trade: Fields) -> None:
+    quantity: int = trade.quantity
+    if trade.side == SELL:
+        quantity = -quantity
+    sums.add_fill(trade.account, trade.symbol, quantity, trade.price, trade.fee)
+    sums.add_fill(trade.maker_account, trade.symbol, -quantity, trade.price, trade.maker_fee)
+
+
 @final
 class _Row:
     __slots__ = ("ended", "postings", "traded")
@@ -142,21 +168,24 @@ class _Row:
 
 @final
 class Postings:
-    """The rows of up to PLACES blocks. The block with the number `first` has place 0."""
+    """The rows and the `sums` of up to PLACES blocks. The block with the number `first` has place 0."""
 
     def __init__(self, first: int) -> None:
         self.first = first
         self.block_count = 0
         self.last_trade_id: i64 = 0
         """0 if these blocks have no trade."""
+        self.sums = Sums()
         self._fields = Fields()
+        self._fees: set[int] = set()
+        """The postings for COLLECTED of the block at work."""
         self._rows: dict[str, _Row] = {}
         self._young_from: int = MAX_INTEGER
         """The first order that was accepted in these blocks."""
         self._order_rows: dict[int, BytesWriter] = {}
         """The rows of orders again. Their key here is a number, which is faster to compute than a name."""
         self._symbol_bits: dict[str, int] = {}
-        """The key of each symbol, shifted to its bits in a posting."""
+        """The key of each symbol and asset, shifted to its bits in a posting."""
 
     def names(self) -> list[str]:
         return sorted(self._rows)
@@ -183,7 +212,7 @@ class Postings:
                 minutes.add(
                     symbol, fields.timestamp, fields.trade_id, fields.price, fields.quantity, is_bought=fields.is_bought
                 )
-                posting = bits | TRADES << _PLACE_BITS
+                posting = self._note_money(bits) if fields.is_settled else bits | TRADES << _PLACE_BITS
                 for account in (fields.maker_account, fields.account):
                     row = rows.get(account) or self._row(account)
                     if row.traded != posting:
@@ -215,16 +244,33 @@ class Postings:
                 order_ids += orders_changed_by(item)
                 continue
             of_anybody.add(posting)
-        self._note(ANYBODY, of_anybody)
         self._young_from = min(self._young_from, first_order_id or MAX_INTEGER)
-        self._note_orders(order_ids, place)
-        self.block_count += 1
+        self._end_block(of_anybody, order_ids)
         return first_order_id
+
+    def _end_block(self, of_anybody: set[int], order_ids: list[int]) -> None:
+        self._note(ANYBODY, of_anybody)
+        self._note(COLLECTED, self._fees)
+        self._fees.clear()
+        self._note_orders(order_ids, self.block_count)
+        self.block_count += 1
+
+    def _note_money(self, bits: int) -> int:
+        """Of the trade that was just read. `bits` are its key and its place. Returns the posting."""
+        trade = self._fields
+        _add_trade(self.sums, trade)
+        side: int = trade.side
+        if trade.fee:
+            self._fees.add(bits | side << _PLACE_BITS)
+        if trade.maker_fee:
+            self._fees.add(bits | (BUY + SELL - side) << _PLACE_BITS)
+        return bits | SETTLED << _PLACE_BITS
 
     def _note_transfer(self, item: bytes, place: int) -> int:
         """Returns the posting."""
         transfer = decode_transfer(item)
-        posting = TRANSFERS << _PLACE_BITS | place
+        self.sums.add_transfer(transfer)
+        posting = self._bits_of(transfer.asset) | TRANSFERS << _PLACE_BITS | place
         for account in {transfer.account, transfer.to_account or transfer.account}:
             self._note(account, {posting})
         return posting
@@ -243,14 +289,15 @@ class Postings:
         return row
 
     def _note(self, name: str, postings: set[int]) -> None:
-        row = self._row(name).postings
-        for posting in postings:
-            write_i32_le(row, posting)
+        if postings:
+            row = self._row(name).postings
+            for posting in postings:
+                write_i32_le(row, posting)
 
     def _bits_of(self, symbol: str) -> int:
         bits = self._symbol_bits.get(symbol)
         if bits is None:
-            bits = self._symbol_bits[symbol] = symbol_key(symbol) << _KEY_SHIFT
+            bits = self._symbol_bits[symbol] = name_key(symbol) << _KEY_SHIFT
         return bits
 
     def _note_orders(self, order_ids: list[int], place: int) -> None:

@@ -24,10 +24,28 @@ from msgspec import Struct
 from raftbook.history.conversion import large_blocks_with
 from raftbook.history.extent import Extent
 from raftbook.history.items import ACCEPTED, MARK_BEGINS, Place, decode_end, decode_transfer, head_of, place_of
-from raftbook.history.postings import ANYBODY, LISTS, TRADES, TRANSFERS, class_of_ends, orders_changed_by, symbol_key
+from raftbook.history.ledger import Holdings, Ledger, Line
+from raftbook.history.postings import (
+    ANYBODY,
+    LISTS,
+    SETTLED,
+    TRADES,
+    TRANSFERS,
+    class_of_ends,
+    name_key,
+    orders_changed_by,
+)
 from raftbook.history.sections import Blocks, Wanted, blocks_of_order, blocks_with
-from raftbook.history.selection import items_with
-from raftbook.history.store import CANDLES_BETWEEN, Reader, candle_from, compress, decompress, inflate, read_fresh
+from raftbook.history.store import (
+    CANDLES_BETWEEN,
+    Reader,
+    candle_from,
+    compress,
+    decompress,
+    inflate,
+    read_block,
+    read_fresh,
+)
 from raftbook.market_data.aggregates import Aggregate, aggregates_of, joined_aggregates
 from raftbook.market_data.candles import (
     CANDLE_INTERVALS,
@@ -43,7 +61,6 @@ from raftbook.market_data.candles import (
 )
 from raftbook.market_data.minutes import minutes_of
 from raftbook.vocabulary.codes import (
-    NONE,
     ORDER_ACCEPTED,
     ORDER_CANCELED,
     ORDER_FILLED,
@@ -57,6 +74,8 @@ from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, OrderStatus, Side
 _T = TypeVar("_T")
 Steps = Generator[None, None, _T]
 """A search, which returns its answer at the end."""
+
+Cursor = tuple[int, int]
 
 TAKER: Final = 1
 CLOSES: Final = 2
@@ -88,9 +107,18 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
     from_trade_id: int = 0
     from_time: int = 0
     to_time: int = MAX_INTEGER
-    cursor: tuple[int, int] | None = None
+    cursor: Cursor | None = None
     newest_first: bool = False
     from_list_id: int = 0
+
+
+class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
+    """The lines of an account up to the log index of `holdings`. Of `page`, only times and paging count."""
+
+    account: str
+    asset: str | None
+    holdings: Holdings
+    page: Find
 
 
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
@@ -179,6 +207,7 @@ class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
 
 Question = (
     Find
+    | FindLedger
     | FindCandles
     | FindWindows
     | FindAggregates
@@ -205,7 +234,15 @@ class Page(Struct, frozen=True, array_like=True):
 
     complete_from: int
     answers: list[Answer]
-    cursor: tuple[int, int] | None = None
+    cursor: Cursor | None = None
+
+
+class Lines(Struct, frozen=True, array_like=True):
+    """A Page of a ledger."""
+
+    complete_from: int
+    lines: list[Line]
+    cursor: Cursor | None = None
 
 
 class Candles(Struct, frozen=True, array_like=True):
@@ -272,6 +309,9 @@ class _Found(NamedTuple):
     note: int
 
 
+_PlacedT = TypeVar("_PlacedT", bound=_Found | Line)
+
+
 def _range_of(connection: Connection, question: Find) -> Blocks:
     """The blocks that a search needs. If the last is MAX_INTEGER, it also needs what is not in a block yet."""
 
@@ -309,22 +349,16 @@ def _block_of_order(connection: Connection, order_id: int) -> int:
     return 0 if found is None else int(found[0])
 
 
-def _block(connection: Connection, number: int, parts: list[bytes] | None = None) -> list[bytes]:
-    """No items if the block has been removed, or is newer than what the connection sees."""
-    row = connection.execute("SELECT items, item_count FROM blocks WHERE number = ?", (number,)).fetchone()
-    return [] if row is None else items_with(inflate(row[0]), row[1], parts)
-
-
 def _wanted(question: Find) -> Wanted:
     names = (ANYBODY,) if question.accounts is None else question.accounts
     if question.what == "transfers":
-        return Wanted(names, NONE, (TRANSFERS,))
-    classes = [LISTS if question.what == "lists" else TRADES]
+        return Wanted(names, None, (TRANSFERS,))
+    classes = [LISTS] if question.what == "lists" else [TRADES, SETTLED]
     if question.what == "orders":
         statuses = _ENDED if question.statuses is None else question.statuses
         sides = Side if question.side is None else (question.side,)
         classes = [class_of_ends(status, side) for status in statuses for side in sides]
-    return Wanted(names, NONE if question.symbol is None else symbol_key(question.symbol), classes)
+    return Wanted(names, None if question.symbol is None else {name_key(question.symbol)}, classes)
 
 
 def _block_numbers(reader: Reader, question: Find, within: Blocks) -> Iterator[int]:
@@ -349,29 +383,13 @@ def _pieces(reader: Reader, question: Find) -> Iterator[list[bytes]]:
     if has_fresh and question.newest_first:
         yield read_fresh(reader.connection, parts)
     for number in _block_numbers(reader, question, within):
-        yield _block(reader.connection, number, parts)
+        yield read_block(reader.connection, number, parts)
     if has_fresh and not question.newest_first:
         yield read_fresh(reader.connection, parts)
 
 
 def _find(reader: Reader, question: Find) -> Steps[Page]:
-    select = _SELECTIONS[question.what]
-    found: list[_Found] = []
-    cursor = question.cursor
-    at, passed = cursor or (None, 0)
-    following = None
-    for items in _pieces(reader, question):
-        for answer in _in_order(select(items, question), question):
-            if answer.place.log_index == at and passed:
-                passed -= 1
-                continue
-            if len(found) == question.limit:
-                following = _cursor_after(found, cursor)
-                break
-            found.append(answer)
-        if following is not None or _is_order_over(items, question):
-            break
-        yield
+    found, following = yield from _page_of(_selected(reader, question), question)
     if question.what == "orders":
         answers = yield from _with_acceptances(reader, [(item, order_id) for _, item, order_id in found])
     else:
@@ -379,7 +397,39 @@ def _find(reader: Reader, question: Find) -> Steps[Page]:
     return Page(reader.extent.complete_from, answers, following)
 
 
-def _in_order(answers: Iterator[_Found], question: Find) -> Iterator[_Found]:
+def _selected(reader: Reader, question: Find) -> Iterator[Iterator[_Found]]:
+    for items in _pieces(reader, question):
+        yield _SELECTIONS[question.what](items, question)
+        if _is_order_over(items, question):
+            return
+
+
+def _find_ledger(reader: Reader, question: FindLedger) -> Steps[Lines]:
+    page = question.page
+    ledger = Ledger(reader, question.account, question.asset, question.holdings)
+    found, following = yield from _page_of(ledger.pieces(_range_of(reader.connection, page)), page)
+    direction = -1 if page.newest_first else 1
+    lines = yield from ledger.with_balances(found[::direction])
+    return Lines(reader.extent.complete_from, lines[::direction], following)
+
+
+def _page_of(pieces: Iterable[Iterable[_PlacedT]], question: Find) -> Steps[tuple[list[_PlacedT], Cursor | None]]:
+    """The answers on the page, and the cursor of the next one. The pieces are in the order of the question."""
+    found: list[_PlacedT] = []
+    at, passed = question.cursor or (None, 0)
+    for piece in pieces:
+        for answer in _in_order(piece, question):
+            if answer.place.log_index == at and passed:
+                passed -= 1
+            elif len(found) == question.limit:
+                return found, _cursor_after(found, question.cursor)
+            else:
+                found.append(answer)
+        yield
+    return found, None
+
+
+def _in_order(answers: Iterable[_PlacedT], question: Find) -> Iterator[_PlacedT]:
     """Those within the limits of the question."""
     at = None if question.cursor is None else question.cursor[0]
     inside = (
@@ -391,7 +441,7 @@ def _in_order(answers: Iterator[_Found], question: Find) -> Iterator[_Found]:
     return reversed([*inside]) if question.newest_first else inside
 
 
-def _cursor_after(found: Sequence[_Found], cursor: tuple[int, int] | None) -> tuple[int, int]:
+def _cursor_after(found: Sequence[_Found | Line], cursor: Cursor | None) -> Cursor:
     log_index = found[-1].place.log_index
     count = sum(answer.place.log_index == log_index for answer in found)
     return log_index, count + (cursor[1] if cursor is not None and cursor[0] == log_index else 0)
@@ -518,7 +568,7 @@ class _AcceptanceTimes:
 
     def _marks_in(self, number: int) -> list[bytes]:
         if number not in self._blocks:
-            self._blocks[number] = _marks(_block(self._connection, number, [MARK_BEGINS]))
+            self._blocks[number] = _marks(read_block(self._connection, number, [MARK_BEGINS]))
         return self._blocks[number]
 
     def _marks_after(self, order_id: int) -> list[bytes]:
@@ -564,12 +614,12 @@ def _find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
             accepted_in = _block_of_order(connection, order_id)
             within = Blocks(accepted_in, MAX_INTEGER, newest_first=True)
             for number in islice(blocks_of_order(connection, reader.newest, order_id, accepted_in, within), 1):
-                look_at(_block(connection, number, parts))
+                look_at(read_block(connection, number, parts))
             yield
     if reader.has_large_blocks and (rest := wanted - ends.keys()):
         within = Blocks(_block_of_order(connection, min(rest)), MAX_INTEGER)
         for number in large_blocks_with(connection, of_account.accounts, within):
-            look_at(_block(connection, number, parts))
+            look_at(read_block(connection, number, parts))
             if len(ends) == len(wanted):
                 break
             yield
@@ -584,7 +634,7 @@ def _pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newes
     numbers = blocks_of_order(
         connection, reader.newest, order_id, accepted_in, Blocks(accepted_in, MAX_INTEGER, newest_first)
     )
-    blocks = (_block(connection, number, [encode_plain(order_id)]) for number in numbers)
+    blocks = (read_block(connection, number, [encode_plain(order_id)]) for number in numbers)
     return chain([fresh], blocks) if newest_first else chain(blocks, [fresh])
 
 
@@ -751,7 +801,7 @@ def _known_from(reader: Reader) -> int:
         return 0
     sql = "SELECT number FROM blocks WHERE last_index >= ? ORDER BY last_index, number LIMIT 1"
     block = connection.execute(sql, (complete_from,)).fetchone()
-    items = read_fresh(connection) if block is None else _block(connection, block[0])
+    items = read_fresh(connection) if block is None else read_block(connection, block[0])
     places = map(place_of, items)
     return next((place.timestamp for place in places if place.log_index >= complete_from), MAX_INTEGER)
 
@@ -866,6 +916,8 @@ def answer(reader: Reader, question: Question) -> Steps[object]:
     match question:
         case Find():
             steps: Steps[object] = _find(reader, question)
+        case FindLedger():
+            steps = _find_ledger(reader, question)
         case FindCandles():
             steps = _find_candles(reader, question)
         case FindWindows():

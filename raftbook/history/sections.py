@@ -5,6 +5,8 @@ each other, they get a parent. The rows of a parent point to its children instea
 sections without a parent, and visits only the children that have a match. So its work grows with the logarithm of the
 history, even if it finds nothing.
 
+A section also has the sums (money/sums.py) of its blocks, in rows whose names begin with SUMS.
+
 A section is written once, at the end of its tables, so writing touches few pages. Its rows may name blocks that have
 been removed since. The rows of the newest blocks are in memory until there are enough for a section.
 """
@@ -12,12 +14,13 @@ been removed since. The rows of the newest blocks are in memory until there are 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
 from sqlite3 import Connection
 from typing import Final, NamedTuple
 
+from raftbook.history.money.sums import Sums, added_rows
 from raftbook.history.postings import (
     ORDER,
     PLACES,
@@ -35,6 +38,9 @@ CHILDREN: Final = 16
 _NAMES_AT_ONCE: Final = 200
 """One step writes this many rows of a parent."""
 
+SUMS: Final = "="
+"""No other name of a row begins with this."""
+
 _ROOT: Final = 0
 """The `parent` of a section without one."""
 _UNFINISHED: Final = -1
@@ -48,6 +54,7 @@ CREATE TABLE IF NOT EXISTS postings (section INTEGER, name TEXT, row, UNIQUE (se
 """
 
 _ADD_ROW: Final = "INSERT INTO postings VALUES (?, ?, ?)"
+_ROW: Final = "SELECT row FROM postings WHERE section = ? AND name = ?"
 _SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
 
 
@@ -60,15 +67,15 @@ class Blocks(NamedTuple):
 
 
 class Wanted(NamedTuple):
-    """The postings with this key (NONE: any) and one of the `classes`, in the row of one of the `names`."""
+    """The postings with one of the `keys` (None: any) and one of the `classes`, in the row of one of the `names`."""
 
     names: Sequence[str]
-    key: int
+    keys: set[int] | None
     classes: Collection[int]
 
     def places(self, rows: Iterable[bytes]) -> set[int]:
         bits = sum({1 << one for one in self.classes})
-        return set().union(*(places_in(row, self.key, bits) for row in rows))
+        return set().union(*(places_in(row, self.keys, bits) for row in rows))
 
 
 class _Section(NamedTuple):
@@ -106,7 +113,8 @@ def blocks_of_order(
     connection: Connection, newest: Postings, order_id: int, accepted_in: int, within: Blocks
 ) -> Iterator[int]:
     """The blocks with fills, changes or the end of an order, which was accepted in the block `accepted_in`."""
-    young, old = (Wanted((name,), order_key(order_id), (ORDER,)) for name in (young_row(order_id), old_row(order_id)))
+    keys = {order_key(order_id)}
+    young, old = (Wanted((name,), keys, (ORDER,)) for name in (young_row(order_id), old_row(order_id)))
     home = connection.execute(f"{_SECTIONS} WHERE last >= ? AND level = 0 ORDER BY last", (accepted_in,)).fetchone()
     if home is None:
         early = _in_memory(newest, young, within)
@@ -124,8 +132,7 @@ def _in_memory(newest: Postings, wanted: Wanted, within: Blocks) -> Iterator[int
 
 
 def _in_section(connection: Connection, section: _Section, wanted: Wanted, within: Blocks) -> Iterator[int]:
-    sql = "SELECT row FROM postings WHERE section = ? AND name = ?"
-    places = wanted.places(row for name in wanted.names for (row,) in connection.execute(sql, (section.id, name)))
+    places = wanted.places(row for name in wanted.names for (row,) in connection.execute(_ROW, (section.id, name)))
     if places and section.level == 0:
         yield from _inside(section.first, places, within._replace(last=min(within.last, section.last)))
     elif places:
@@ -139,6 +146,24 @@ def _inside(first: int, places: Iterable[int], within: Blocks) -> Iterator[int]:
     return (number for number in numbers if within.first <= number <= within.last)
 
 
+def add_stored_sums(connection: Connection, sums: Sums, accounts: Sequence[str], within: Blocks) -> list[Blocks]:
+    """Add the sums of all sections that lie wholly `within`. Returns the ranges of blocks that they leave out."""
+    whole = [*_whole_sections(connection, _ROOT, within)]
+    for section in whole:
+        for account in accounts:
+            for (row,) in connection.execute(_ROW, (section.id, SUMS + account)):
+                sums.add_row(account, row)
+    return [Blocks(within.first, whole[0].first - 1), Blocks(whole[-1].last + 1, within.last)] if whole else [within]
+
+
+def _whole_sections(connection: Connection, parent: int, within: Blocks) -> Iterator[_Section]:
+    for section in _children(connection, parent, within):
+        if within.first <= section.first and section.last <= within.last:
+            yield section
+        elif section.level:
+            yield from _whole_sections(connection, section.id, within)
+
+
 # --- Writing ----------------------------------------------------------------------------------------------------------
 
 
@@ -147,6 +172,11 @@ def add_section(connection: Connection, postings: Postings) -> None:
     sql = "INSERT INTO sections VALUES (NULL, 0, ?, ?, NULL, ?)"
     section = connection.execute(sql, (postings.first, last, _ROOT)).lastrowid
     connection.executemany(_ADD_ROW, ((section, name, postings.row(name)) for name in postings.names()))
+    _add_sums(connection, section, postings.sums)
+
+
+def _add_sums(connection: Connection, section: int | None, sums: Sums) -> None:
+    connection.executemany(_ADD_ROW, ((section, SUMS + name, sums.row_of(name)) for name in sorted(sums.rows)))
 
 
 def last_in_sections(connection: Connection) -> int:
@@ -179,7 +209,7 @@ def _fill(connection: Connection, parent: _Section) -> None:
     sql = "SELECT name, row, ? FROM postings WHERE section = ? AND name > ? ORDER BY name"
     cursors = [connection.execute(sql, (child.place, child.id, done or YOUNG + "~")) for child in children]
     rows = [
-        (parent.id, name, b"".join(summary_of(row, place) for _, row, place in found))
+        (parent.id, name, _joined_row(name, found))
         for name, found in islice(groupby(heapq.merge(*cursors), itemgetter(0)), _NAMES_AT_ONCE)
     ]
     for cursor in cursors:
@@ -190,15 +220,31 @@ def _fill(connection: Connection, parent: _Section) -> None:
         connection.executemany("UPDATE sections SET parent = ? WHERE id = ?", [*changes, (_ROOT, parent.id)])
 
 
+def _joined_row(name: str, found: Iterable[tuple[str, bytes, int]]) -> bytes:
+    """`found` has the rows of the children, each with its name and its child's place."""
+    if name.startswith(SUMS):
+        return added_rows(row for _, row, _ in found)
+    return b"".join(summary_of(row, place) for _, row, place in found)
+
+
 def drop_sections_before(connection: Connection, first: int) -> None:
     """The blocks before `first` have been removed."""
     _drop(connection, "last < ?", first)
 
 
-def cut_sections(connection: Connection, last: int) -> None:
-    """The blocks after `last` have been removed. New blocks may get the same numbers."""
+def cut_sections(connection: Connection, last: int, sums_of: Callable[[Blocks], Sums]) -> None:
+    """The blocks after `last` have been removed. New blocks may get the same numbers.
+
+    The section with the last block gets new sums. Its parents go, and grow again.
+    """
     _drop(connection, "first > ?", last)
-    connection.execute("UPDATE sections SET last = ?1 WHERE last > ?1", (last,))
+    sql = "UPDATE sections SET parent = ? WHERE parent IN (SELECT id FROM sections WHERE last > ?)"
+    connection.execute(sql, (_ROOT, last))
+    _drop(connection, "level > 0 AND last > ?", last)
+    for section, first in connection.execute("SELECT id, first FROM sections WHERE last > ?", (last,)).fetchall():
+        connection.execute("DELETE FROM postings WHERE section = ? AND name GLOB ?", (section, f"{SUMS}*"))
+        _add_sums(connection, section, sums_of(Blocks(first, last)))
+        connection.execute("UPDATE sections SET last = ? WHERE id = ?", (last, section))
 
 
 def _drop(connection: Connection, condition: str, value: int) -> None:

@@ -67,10 +67,12 @@ _SHORT_TEXT: Final = 0xA0
 _NIL: Final = 0xC0
 _BYTES_8: Final = 0xC4
 _UNSIGNED_8: Final = 0xCC
+_SIGNED_8: Final = 0xD0
 _SIGNED_64: Final = 0xD3
 _TEXT_8: Final = 0xD9
 _ARRAY_16: Final = 0xDC
 _ARRAY_32: Final = 0xDD
+_SHORT_NEGATIVE: Final = 0xE0
 
 
 def _end_of(raw: bytes, at: i64) -> i64:
@@ -103,6 +105,16 @@ def _end_of(raw: bytes, at: i64) -> i64:
     return at
 
 
+def _mantissa_at(raw: bytes, at: i64) -> int:
+    """Of the Number that begins there. It may be below zero."""
+    first: int = raw[at + 1]
+    if first < _SIGNED_8:
+        return integer_at(raw, at + 1)
+    if first >= _SHORT_NEGATIVE:
+        return first - 0x100
+    return int.from_bytes(raw[at + 2 : after_fields(raw, at + 1, 1)], "big", signed=True)
+
+
 def _borders(raw: bytes, count: i64) -> list[int]:
     """Where each of `count` events begins, and where the last one ends."""
     borders = [0]
@@ -123,9 +135,12 @@ class Fields:
 
     __slots__ = (
         "account",
+        "fee",
         "is_bought",
+        "is_settled",
         "log_index",
         "maker_account",
+        "maker_fee",
         "maker_order_id",
         "number",
         "order_id",
@@ -151,6 +166,9 @@ class Fields:
         self.side: i64 = 0
         self.status: i64 = 0
         self.is_bought = False
+        self.is_settled = False
+        """Whether the trade was backed by money. Only then are the fees set."""
+        self.fee = self.maker_fee = 0
 
     def read_head(self, raw: bytes, begin: i64, end: i64) -> None:
         """`number` and `log_index` of an event about an order."""
@@ -181,7 +199,7 @@ class Fields:
             self.symbol, self.side, self.status = order.symbol, order.side, order.status
 
     def read_trade(self, item: bytes) -> None:
-        """All but `number`, `log_index` and `status`. `order_id`, `account` and `side` are the taker's."""
+        """All but `number`, `log_index` and `status`. `order_id`, `account`, `side` and `fee` are the taker's."""
         if walks:
             at = field_at(item, _SYMBOL)
             self.symbol = text_at(item, at).decode()
@@ -204,6 +222,10 @@ class Fields:
             at = after_fields(item, at, 1)
             self.side = item[at]
             self.is_bought = self.side == BUY and (at + 1 == len(item) or item[at + 1] != TRUE)
+            at += 2
+            self.is_settled = at < len(item) and item[at] != _NIL
+            if self.is_settled:
+                self.maker_fee, self.fee = _mantissa_at(item, at), _mantissa_at(item, after_fields(item, at, 1))
         else:
             trade = decode_trade(item)
             self.symbol, self.timestamp, self.trade_id = trade.symbol, trade.timestamp, trade.trade_id
@@ -211,6 +233,9 @@ class Fields:
             self.maker_order_id, self.maker_account = trade.maker_order_id, trade.maker_account
             self.order_id, self.account = trade.taker_order_id, trade.taker_account
             self.is_bought = self.side == BUY and not trade.auction
+            self.is_settled = trade.maker_fee is not None
+            if trade.maker_fee is not None and trade.taker_fee is not None:
+                self.maker_fee, self.fee = trade.maker_fee.mantissa, trade.taker_fee.mantissa
 
 
 def order_id_in(item: bytes) -> i64:

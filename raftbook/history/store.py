@@ -28,7 +28,8 @@ from raftbook.history import conversion, sections
 from raftbook.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
 from raftbook.history.extent import Extent, Span
 from raftbook.history.items import ACCEPTED, Place, head_of, place_of, trade_id_of
-from raftbook.history.postings import Postings
+from raftbook.history.money.sums import Sums
+from raftbook.history.postings import Postings, add_money
 from raftbook.history.selection import items_with
 from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details, without_details
 from raftbook.market_data.minutes import Minutes, minutes_of
@@ -165,6 +166,12 @@ def _in_blocks(items: list[bytes], size: int) -> tuple[list[list[bytes]], list[b
         blocks.append(items[begin:end])
         begin = end
     return blocks, items[begin:]
+
+
+def read_block(connection: sqlite3.Connection, number: int, parts: list[bytes] | None = None) -> list[bytes]:
+    """No items if the block has been removed, or is newer than what the connection sees."""
+    row = connection.execute("SELECT items, item_count FROM blocks WHERE number = ?", (number,)).fetchone()
+    return [] if row is None else items_with(inflate(row[0]), row[1], parts)
 
 
 def read_fresh(connection: sqlite3.Connection, parts: list[bytes] | None = None) -> list[bytes]:
@@ -547,7 +554,7 @@ class Store:
     # What leaves.
 
     def cut(self, index: int) -> None:
-        """Forget what came after `index`. O(what is removed, and the minute before it)."""
+        """Forget what came after `index`. O(what is removed, and the minute and the section before it)."""
         assert index <= self.index, f"the history at {self.index} has not come to {index}"
         kept: list[bytes] = []
         since: int | None = None
@@ -556,8 +563,8 @@ class Store:
                 if since is None:
                     since = place_of(items[0]).timestamp
                     kept = items
-                    sections.cut_sections(connection, number - 1)
-                    self._newest = None
+                    sections.cut_sections(connection, number - 1, self._sums_of)
+                    self._newest, self._is_packed = None, False
                 self._delete_block(number)
             rest = [*kept, *read_fresh(connection)]
             self._replace_fresh([item for item in rest if place_of(item).log_index <= index])
@@ -565,6 +572,12 @@ class Store:
                 self._count_candles_again(since)
             connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
         self.begun = []
+
+    def _sums_of(self, blocks: sections.Blocks) -> Sums:
+        sums = Sums()
+        for _, items in self._blocks("WHERE number BETWEEN ? AND ?", blocks.first, blocks.last):
+            add_money(sums, items)
+        return sums
 
     def _count_candles_again(self, since: int) -> None:
         """Rebuild the candles that contain `since`: the minute from blocks, the hour from minutes, and so on."""

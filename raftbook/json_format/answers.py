@@ -27,6 +27,7 @@ from raftbook.vocabulary.fields import (
     Index,
     OrderId,
     Orders,
+    Reference,
     Symbol,
     Time,
     Unit,
@@ -293,6 +294,28 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     fee_asset: Asset_ | UnsetType = UNSET
     auction: Literal[True] | UnsetType = UNSET
     closes_order: Literal[True] | UnsetType = UNSET
+
+
+class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
+    """An account got `amount` of an asset, or paid it if that is negative. Afterwards it had `balance`.
+
+    `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
+    `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. The other
+    causes have a `reference`, and a `transfer` has the `other_account`.
+    """
+
+    log_index: Index
+    timestamp: Time
+    account: Account_
+    asset: Asset_
+    amount: SignedDecimalText
+    balance: SignedDecimalText | None
+    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer"]
+    trade_id: OrderId | UnsetType = UNSET
+    symbol: Symbol | UnsetType = UNSET
+    order_id: OrderId | UnsetType = UNSET
+    reference: Reference | UnsetType = UNSET
+    other_account: Account_ | UnsetType = UNSET
 
 
 class Candle(Struct, kw_only=True, forbid_unknown_fields=True):

@@ -5,13 +5,15 @@ from __future__ import annotations
 import csv
 import io
 import json
+from decimal import Decimal
 
 import pytest
 from typer.testing import CliRunner
 
 from cli.main import app
-from raftbook.client import RaftbookClient, Table
+from raftbook.client import RaftbookClient, Table, connect
 from raftbook.errors import UnreachableError
+from tests.support.money import MONEY
 
 pytestmark = pytest.mark.xdist_group("history commands")
 
@@ -66,11 +68,65 @@ def test_the_history_of_an_account(raftbook, url, traded, tmp_path):
     assert frame["average_price"].tolist() == [10.5, 11.5, 12.5]
 
 
+def test_exports_add_up_to_the_balance_also_for_the_fee_account(url, tmp_path):
+    from pyarrow import parquet  # noqa: PLC0415 (as pandas above)
+
+    def export(what, account, *more):
+        finished = CliRunner().invoke(
+            app, ["history", "export", *more, "--what", what, "--account", account, "--url", url]
+        )
+        assert finished.exit_code == 0, finished.stderr
+        return [*csv.DictReader(io.StringIO(finished.stdout))]
+
+    new = {"op": "new", "symbol": "SPOT", "price": "100", "quantity": "5"}
+    move = {"op": "transfer", "asset": "USD", "amount": "0.1"}
+    commands = [
+        *MONEY,
+        {"op": "set_fees", "symbol": "SPOT", "maker_fee": "-0.05", "taker_fee": "0.2"},
+        {**new, "account": "bob", "side": "sell"},
+        {**new, "account": "alice", "side": "buy"},
+        {**move, "account": "venue", "to_account": "venue", "reference": "same"},
+        {**move, "account": "venue", "to_account": "alice", "reference": "out"},
+        {**move, "account": "bob", "to_account": "venue", "reference": "in"},
+    ]
+    with connect(url) as client:
+        assert {report["status"] for report in client.submit_many(commands)} == {"accepted"}
+        balances = {one["account"]: one["balance"] for one in client.balances(asset="USD")}
+        assert client.ledger(account="venue", limit=1)[0]["balance"] == balances["venue"] == "0.75"
+    for account in ("alice", "venue"):
+        assert export("ledger", account, "--asset", "USD")[-1]["balance"] == balances[account]
+        fills, transfers = export("fills", account), export("transfers", account)
+        total = -sum(Decimal(fill["price"]) * Decimal(fill["quantity"]) + Decimal(fill["fee"]) for fill in fills)
+        total += sum(
+            Decimal(row["amount"]) for row in transfers if row["to_account"] == account or row["op"] == "deposit"
+        )
+        total -= sum(
+            Decimal(row["amount"]) for row in transfers if row["account"] == account and row["op"] != "deposit"
+        )
+        assert total == Decimal(balances[account])
+        assert all(fill["fee_asset"] == "USD" for fill in fills)
+    export("ledger", "venue", str(tmp_path / "ledger.parquet"))
+    assert parquet.read_table(tmp_path / "ledger.parquet")["balance"].to_pylist()[:2] == [1.0, 0.75]
+
+
+@pytest.mark.parametrize("file_format", ["csv", "parquet"])
+def test_an_export_tells_of_lines_without_a_balance(file_format, monkeypatch, tmp_path):
+    async def pages(*_, **__):
+        yield Table([{"amount": "1", "balance": None}, {"amount": "1", "balance": "5"}])
+
+    monkeypatch.setattr(RaftbookClient, "history", pages)
+    finished = CliRunner().invoke(app, ["history", "export", f"{tmp_path}/x.{file_format}", "--what", "ledger"])
+    assert json.loads(finished.stdout)["rows_without_balance"] == 1
+    assert "the balance is missing in 1 of 2 lines" in finished.stderr
+
+
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
         (("--format", "parquet"), "parquet needs a file"),
         (("--what", "transfers", "--symbol", "ACME"), "leave out --symbol"),
+        (("--what", "ledger", "--symbol", "ACME"), "or use --asset"),
+        (("--asset", "USD"), "only with --what ledger"),
         (("--what", "trades", "--account", "a"), "use --what fills"),
         (("/no/such/folder/fills.csv",), "cannot write /no/such/folder/fills.csv: No such file"),
         (("/no/such/folder/f.parquet",), "cannot write /no/such/folder/f.parquet: No such file"),

@@ -47,6 +47,7 @@ QUERIES = {
     "/v1/fills": ["", "limit=5"],
     "/v1/trades": ["", "limit=5"],
     "/v1/transfers": ["", "limit=5"],
+    "/v1/ledger": ["account=alice", "account=u0", "account=venue&limit=5", "account=alice&asset=A0&limit=5"],
     "/v1/history": ["", "checksum_from=1"],
     "/v1/cluster/nodes/{node_id}/certificate": ["request=x"],
     "/api/v3/exchangeInfo": ["", "symbol=S0"],
@@ -80,6 +81,7 @@ UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
     "/metrics": "has a line for each asset, which is little of its answer",
     "/v1/book/{symbol}?level=3&depth=5": "counts the orders of at most 500 levels a side",
+    "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
 }
 """Reads that look at more than they answer, and what bounds that."""

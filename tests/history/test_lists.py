@@ -90,6 +90,7 @@ async def test_the_orders_of_a_list_are_read_also_when_the_exchange_has_forgotte
     lists = await find_lists(node, Find("lists", 10, ("alice",)))
     assert [[one.order for one in orders] for orders in lists] == expected
     assert lists[0][1].reason == Reason.OCO
-    assert lists[0][0].accepted_at == lists[0][1].accepted_at < lists[1][0].accepted_at
+    times = [{one.accepted_at for one in orders} for orders in lists]
+    assert [len(of_list - {0}) for of_list in times] == [*map(len, times)] == [1, 1, 1]
     assert await known_lists(node, "alice", (0, 1, 2, 5, 7, 2**63 - 1)) == lists[:1]
     assert await known_lists(node, "bob", (1, 5)) == []

@@ -38,6 +38,16 @@ def test_a_wrong_count_of_items_is_damage(count):
         items_with(encode_plain([1]) * 2, count, [b"x"])
 
 
+@pytest.mark.parametrize("fee", [0, 127, 2**15, 2**63 - 1, -1, -32, -33, -(2**15) - 1, -(2**63)])
+def test_a_walk_reads_any_fee(fee, monkeypatch):
+    monkeypatch.setattr(selection, "walks", True)
+    fields = selection.Fields()
+    fields.read_trade(
+        encode_plain((TRADE, "A", 1, 1, 1, 1, 1, 1, 1, "m", "a", 2, "t", "b", 1, False, (fee, 2), (7, 2)))
+    )
+    assert (fields.is_settled, fields.maker_fee, fields.fee) == (True, fee, 7)
+
+
 @pytest.mark.interpreted
 def test_a_walk_reads_what_msgspec_reads(monkeypatch):
     played = Played(seed=11, entries=600, backed=("COIN",))
@@ -46,9 +56,9 @@ def test_a_walk_reads_what_msgspec_reads(monkeypatch):
         monkeypatch.setattr(selection, "walks", walks)
         items, postings, minutes = played.items(), Postings(0), Minutes()
         postings.add_block(items, minutes)
-        return items, {name: postings.row(name) for name in postings.names()}, minutes.candles()
+        return items, {name: postings.row(name) for name in postings.names()}, postings.sums.rows, minutes.candles()
 
-    items, _, candles = walked = read(walks=True)
+    items, _, _, candles = walked = read(walks=True)
     assert walked == read(walks=False)
     trades = [*map(decode_trade, of_kind(items, TRADE))]
     assert candles == minutes_of(trades)

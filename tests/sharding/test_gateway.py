@@ -14,6 +14,7 @@ from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, Unreac
 from raftbook.sharding.shards import problem_from
 from tests.sharding.conftest import Link
 from tests.support.memory_node import ORIGIN
+from tests.support.money import fund
 from tests.support.sample_orders import ACME, bracket, order, sell
 
 if TYPE_CHECKING:
@@ -229,6 +230,14 @@ async def test_a_list_says_since_when_a_part_of_it_may_be_out_of_date(market):
     for path in ("/v1/orders", "/v1/balances", "/v1/assets", "/v1/instruments", "/v1/tickers"):
         answer = await market.http.get(path)
         assert answer.headers["Raftbook-Stale-Since"] == "1800000000000000000", path
+
+
+async def test_a_ledger_is_that_of_the_shard_that_is_named(market):
+    fund(market.services["south"])
+    answer = await market.http.get("/v1/ledger?account=alice&shard=south&asset=USD")
+    assert ([line["balance"] for line in answer.json()], answer.headers["Raftbook-Complete-From"]) == (["1000.00"], "0")
+    problem = (await market.http.get("/v1/ledger?account=alice")).json()
+    assert problem["detail"] == "shard: name one of north, south: each shard has its own history"
 
 
 async def test_a_read_has_the_time_that_it_asks_for(market, monkeypatch):

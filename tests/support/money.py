@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftbook.json_format import command_from_fields
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 SPOT = {
@@ -24,6 +25,11 @@ MONEY = (
     {"op": "deposit", "account": "bob", "asset": "COIN", "amount": "10", "reference": "w1"},
 )
 """alice has 1,000 USD, and bob has 10 COIN."""
+
+
+def fund(service) -> None:
+    for command in MONEY:
+        service.execute(command_from_fields(command["op"], command))
 
 
 def balances_of(documents: list[dict]) -> dict[tuple[str, str], tuple[str, str]]:

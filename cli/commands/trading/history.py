@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -15,10 +16,12 @@ from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result
 from cli.display.render import FILLS
 from cli.display.spreadsheet import COLUMNS, FILL_COLUMNS, STANDARD_OUTPUT, Format, exporter_for, format_of, print_rows
-from cli.display.tables import FittingTable
+from cli.display.tables import FittingTable, Json
 
 app = typer.Typer()
-history_app = typer.Typer(help="Export what happened: fills, ended orders, trades and transfers.", no_args_is_help=True)
+history_app = typer.Typer(
+    help="Export what happened: fills, ended orders, trades, transfers and ledgers.", no_args_is_help=True
+)
 
 
 Since = Annotated[
@@ -84,7 +87,12 @@ def fills(
 def export(
     *,
     file: Path = typer.Argument(metavar="FILE", help="Where to write. - is standard output.", default=STANDARD_OUTPUT),
-    what: str = options.choice("--what", list(COLUMNS), "orders: those that have ended.", default="fills"),
+    what: str = options.choice(
+        "--what",
+        list(COLUMNS),
+        "orders: those that have ended. ledger: every movement of an account, with the balance after it.",
+        default="fills",
+    ),
     file_format: str | None = options.choice(
         "--format",
         [member.value for member in Format],
@@ -92,6 +100,7 @@ def export(
     ),
     account: OfAccount = None,
     symbol: options.SymbolFilter = None,
+    asset: str | None = options.text("--asset", "ASSET", "With --what ledger: only this asset."),
     from_time: Since = None,
     to_time: Until = None,
     access: Access,
@@ -102,25 +111,30 @@ def export(
 
     if what == "transfers" and symbol is not None:
         raise WrongUsageError("transfers have no symbol; leave out --symbol")
+    if what == "ledger" and symbol is not None:
+        raise WrongUsageError("a ledger has all instruments; leave out --symbol, or use --asset")
+    if what != "ledger" and asset is not None:
+        raise WrongUsageError("--asset works only with --what ledger; add that, or leave out --asset")
     if what == "trades" and account is not None:
         raise WrongUsageError("trades are of two accounts; use --what fills with --account")
 
     chosen = format_of(file, Format(file_format) if file_format else None)
-    is_unknown_account = False
+    is_unknown_account, without_balance = False, 0
     with (
         exporter_for(file, chosen, what, may_replace=lambda: not is_unknown_account) as write,
         progress_bar(f"exporting {what}", None) as advance,
     ):
 
         async def write_all(client: Any) -> tuple[int, int]:
-            nonlocal is_unknown_account
+            nonlocal is_unknown_account, without_balance
             rows = complete_from = 0
-            pages = client.history(what, account=account, symbol=symbol, from_time=from_time, to_time=to_time)
+            pages = _pages(client, what, account, symbol=symbol, asset=asset, from_time=from_time, to_time=to_time)
             async for page in pages:
                 rows += len(page)
                 # Pages may come from different nodes, and each node may miss something else.
                 complete_from = max(complete_from, page.complete_from or 0)
                 for row in page:
+                    without_balance += what == "ledger" and row["balance"] is None
                     write(row)
                     advance()
             if not rows:
@@ -130,9 +144,50 @@ def export(
         rows, complete_from = talk(access, write_all)
     _tell_gap(complete_from)
     _tell_empty_period(from_time, to_time)
+    if without_balance:
+        tell(
+            f"warning: the balance is missing in {without_balance:,} of {rows:,} lines, since the history of this node "
+            "cannot prove it; another node may know more"
+        )
     if file != STANDARD_OUTPUT:
         found = {"file": str(file), "rows": rows, "complete_from": complete_from}
-        print_result(found, output, lambda _: f"{rows:,} {what} are in {file}")
+        if what == "ledger":
+            found["rows_without_balance"] = without_balance
+        print_result(found, output, lambda _: f"{rows:,} {'movements' if what == 'ledger' else what} are in {file}")
+
+
+async def _pages(client: Any, what: str, account: str | None, **conditions: object) -> AsyncIterator[Any]:
+    """The transfers of a fee account include the fees that it collects. So fills and transfers add up for it too."""
+    is_of_fees = (
+        what == "transfers"
+        and account is not None
+        and any(instrument.get("fee_account") == account for instrument in await client.instruments())
+    )
+    async for page in client.history("ledger" if is_of_fees else what, account=account, **conditions):
+        if is_of_fees:
+            page[:] = _as_transfers(page)
+        yield page
+
+
+def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
+    """The lines of a ledger that no fill has. A fee has only one account: the other one is that of its trade."""
+    for line in lines:
+        account, other, is_paid = line["account"], line.get("other_account"), line["amount"].startswith("-")
+        if "order_id" in line or (other == account and not is_paid):  # A transfer to itself has two lines.
+            continue
+        payer, payee = (account, other) if is_paid or line["cause"] == "deposit" else (other, account)
+        row = {
+            "event": "trade" if line["cause"] == "fee" else "transferred",
+            "log_index": line["log_index"],
+            "timestamp": line["timestamp"],
+            "op": line["cause"],
+            "account": payer,
+            "asset": line["asset"],
+            "amount": line["amount"].removeprefix("-"),
+            "reference": line.get("reference") or f"trade-{line['trade_id']}",
+            "to_account": payee,
+        }
+        yield {name: value for name, value in row.items() if value is not None}
 
 
 def _tell_empty_period(from_time: int | None, to_time: int | None) -> None:

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from raftbook.vocabulary.events import Trade, TransferEvent
 from raftbook.vocabulary.records import AssetRecord, Instrument
-from raftbook.vocabulary.types import Number, Side, TransferType
+from raftbook.vocabulary.types import FeeAsset, Number, Side, TransferType
 
 TRADE: Final = "trade"
 FEE: Final = "fee"
@@ -30,6 +30,11 @@ class Change(NamedTuple):
     cause: str
     order_id: int | None = None
     other_account: str | None = None
+
+
+def buyers_fee_asset(instrument: Instrument) -> str | None:
+    """Sellers always pay in the quote asset."""
+    return instrument.base_asset if instrument.fee_asset is FeeAsset.RECEIVED else instrument.quote_asset
 
 
 def fee_of(trade: Trade, instrument: Instrument, *, is_taker: bool) -> tuple[Number, str] | None:

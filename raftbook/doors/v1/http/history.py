@@ -1,11 +1,11 @@
-"""Endpoints about the past: trades, fills and transfers, page by page. order_reads.py has those about ended orders."""
+"""Endpoints about the past: trades, fills, transfers and ledgers, page by page. order_reads.py has ended orders."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any, Final, Literal
 
-from msgspec import Raw
+from msgspec import Raw, structs
 from starlette.requests import Request
 
 from raftbook.desk.caller import Caller
@@ -16,6 +16,7 @@ from raftbook.doors.v1.http import answers
 from raftbook.doors.v1.http.endpoint import Answer, Handlers, read_endpoint
 from raftbook.doors.v1.reading.query import (
     ACCOUNT,
+    ASSET,
     SYMBOL,
     Parameter,
     Query,
@@ -26,15 +27,17 @@ from raftbook.doors.v1.reading.query import (
 )
 from raftbook.feed.accounts import without_others
 from raftbook.history.extent import Extent
+from raftbook.history.ledger import Holdings, Line
 from raftbook.history.money.movements import fee_of
-from raftbook.history.questions import CLOSES, TAKER, Checksum, Find, FindChecksum, FindExtent, Page
+from raftbook.history.questions import CLOSES, TAKER, Checksum, Find, FindChecksum, FindExtent, FindLedger, Lines, Page
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import Json, decimal_text, trade_to_json
 from raftbook.json_format import answers as documents
 from raftbook.json_format.numbers import number_text
 from raftbook.json_format.report_text import event_text
+from raftbook.server.formats.problems import malformed
 from raftbook.server.formats.slices import Items
-from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
 from raftbook.vocabulary.types import MAX_INTEGER, Side
 
 CURSOR_HEADER: Final = "Raftbook-Next-Cursor"
@@ -62,19 +65,28 @@ PAGE: Final = (
 _ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the oldest first.", minimum=1)
 _CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
 _CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
+_OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
 _TAG: Final = "History"
+_What = Literal["trades", "fills", "orders", "transfers"]
 
 
 async def answer_from_history(
     desk: NodeDesk,
     query: Query,
-    what: Literal["trades", "fills", "orders", "transfers"],
+    what: _What,
     write: Callable[[Found], object],
     **conditions: Any,
 ) -> Answer:
     """What meets the conditions, `symbol` and `order_id`, on the page that the parameters PAGE name."""
+    question = _question(query, what, **conditions)
+    log_index = await settle_read(desk, query)
+    page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
+    return Answer(Items(page.answers, write), log_index, headers=_headers_of(page))
+
+
+def _question(query: Query, what: _What, **conditions: Any) -> Find:
     order_id, cursor = query.values.get("order_id"), query["cursor"]
-    question = Find(
+    return Find(
         what,
         query["limit"],
         symbol=query.values.get("symbol"),
@@ -85,12 +97,33 @@ async def answer_from_history(
         newest_first=query["sort"] == "newest" and order_id is None,
         **conditions,
     )
-    log_index = await settle_read(desk, query)
-    page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
+
+
+def _headers_of(page: Page | Lines) -> dict[str, str]:
     headers = {COMPLETE_HEADER: str(page.complete_from)}
     if page.cursor is not None:
         headers[CURSOR_HEADER] = "-".join(map(str, page.cursor))
-    return Answer(Items(page.answers, write), log_index, headers=headers)
+    return headers
+
+
+def _ledger_line(line: Line) -> Json:
+    change = line.change
+    json: Json = {
+        **line.place._asdict(),
+        "account": change.account,
+        "asset": change.asset,
+        "amount": number_text(change.amount),
+        "balance": None if line.balance is None else number_text(line.balance),
+        "cause": change.cause,
+    }
+    names = {
+        "trade_id": line.trade_id,
+        "symbol": line.symbol,
+        "order_id": change.order_id,
+        "reference": line.reference,
+        "other_account": change.other_account,
+    }
+    return json | {name: value for name, value in names.items() if value is not None}
 
 
 class HistoryHandlers(Handlers):
@@ -134,11 +167,22 @@ class HistoryHandlers(Handlers):
 
     @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_trades(self, request: Request, query: Query) -> Answer:
-        """The trades of one instrument, or of all."""
+        """The trades of one instrument, or of all. Each fee has the name of its asset."""
         caller = caller_of(request.scope)
         return await answer_from_history(
-            self._desk, query, "trades", lambda answer: trade_document(answer.item, self._reads, caller)
+            self._desk,
+            query,
+            "trades",
+            lambda answer: trade_document(self._with_fee_assets(answer.item), self._reads, caller),
         )
+
+    def _with_fee_assets(self, item: bytes) -> bytes:
+        """The event does not name them where all fees are in the quote asset."""
+        trade = decode_trade(item)
+        if trade.maker_fee is None or trade.maker_fee_asset is not None:
+            return item
+        quote = self._reads.state.exchange.instruments[trade.symbol].quote_asset
+        return encode_plain(structs.replace(trade, maker_fee_asset=quote, taker_fee_asset=quote))
 
     @read_endpoint("/v1/transfers", list[documents.TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_transfers(self, request: Request, query: Query) -> Answer:
@@ -150,6 +194,24 @@ class HistoryHandlers(Handlers):
         return await answer_from_history(
             self._desk, query, "transfers", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
         )
+
+    @read_endpoint(
+        "/v1/ledger", list[documents.LedgerLine], query=(_OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_ledger(self, request: Request, query: Query) -> Answer:
+        """Every movement of one account's money, with the balance after it: trades, fees and transfers.
+
+        The latest line of an asset has the balance of `GET /v1/balances` at the same log index.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        if accounts is None or len(accounts) != 1:
+            malformed("account", "missing; a ledger is that of one account, so name it")
+        log_index = await settle_read(self._desk, query)
+        exchange, account, asset = self._reads.state.exchange, accounts[0], query["asset"]
+        holdings = Holdings(log_index, exchange.balances(account, asset), exchange.instruments, exchange.assets)
+        question = FindLedger(account, asset, holdings, _question(query, "transfers"))
+        page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
+        return Answer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
 
     @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
     async def history(self, _: Request, query: Query) -> Answer:

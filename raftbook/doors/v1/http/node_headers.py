@@ -31,6 +31,7 @@ _MARKET_PATHS: Final = (
     "/v1/candles",
     "/v1/fills",
     "/v1/instruments",
+    "/v1/ledger",
     "/v1/orders",
     "/v1/tickers",
     "/v1/trades",

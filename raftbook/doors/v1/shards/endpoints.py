@@ -63,6 +63,7 @@ class ShardHandlers:
         reads: list[tuple[Handler, tuple[Parameter, ...], tuple[Callable[..., Any], ...]]] = [
             (self._of_symbol, (), (market.book, market.trades, market.candles, market.list_candles)),
             (self._of_shard, (_SHARD,), (history.list_fills, history.list_trades, history.list_transfers)),
+            (self._of_shard, (_SHARD,), (history.list_ledger,)),
             (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
             (self._tickers, (), (market.tickers,)),
             (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
@@ -106,7 +107,8 @@ class ShardHandlers:
         """Each shard has a history of its own."""
         shard = self._named_shard(query)
         if shard is None:
-            malformed("shard", f"name one of {', '.join(self._map.names)}, or a symbol: each shard has its own history")
+            choices = ", ".join(self._map.names) + (", or a symbol" if "symbol" in query.values else "")
+            malformed("shard", f"name one of {choices}: each shard has its own history")
         return await self._read(shard, request, query)
 
     async def _read(self, shard: str, request: Request, query: Query, **changes: str | None) -> Answer:

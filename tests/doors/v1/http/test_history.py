@@ -1,7 +1,8 @@
-"""GET /v1/fills, /v1/trades, /v1/transfers and ended orders: what is past, page by page."""
+"""GET /v1/fills, /v1/trades, /v1/transfers, /v1/ledger and ended orders: what is past, page by page."""
 
 from __future__ import annotations
 
+from tests.support.money import fund
 from tests.support.sample_orders import order, sell
 
 
@@ -141,6 +142,45 @@ async def test_candles_go_back_in_pages(http, service):
         found = page + found
         to_time = page[0]["start"]
     assert (len(found), found) == (5, at_once)
+
+
+async def test_a_ledger_ends_with_the_balance_and_fees_name_their_asset(venue, alice, admin):
+    fund(venue.service)
+    for command in (sell(symbol="SPOT"), order(symbol="SPOT")):
+        await admin.post("/v1/orders", json={**command, "price": "100.00", "quantity": "5"})
+    gift = {"account": "bob", "to_account": "alice", "asset": "USD", "amount": "1.5", "reference": "gift"}
+    await admin.post("/v1/transfers", json=gift)
+
+    def told(lines):
+        return [" ".join(str(value) for value in list(line.values())[2:]) for line in lines]
+
+    lines = await pages(alice, "/v1/ledger", limit=2, sort="oldest")
+    assert told(lines) == [
+        "alice USD 1000.00 1000.00 deposit w1",
+        "alice COIN 5 5 trade 1 SPOT 2",
+        "alice USD -500.00 500.00 trade 1 SPOT 2",
+        "alice USD -0.50 499.50 fee 1 SPOT 2",
+        "alice USD 1.50 501.00 transfer gift bob",
+    ]
+    assert (await alice.get("/v1/balances?asset=USD")).json()[0]["balance"] == "501.00"
+    period = {"from_time": lines[1]["timestamp"], "to_time": lines[4]["timestamp"]}
+    assert await pages(alice, "/v1/ledger", limit=1, asset="USD", **period) == [lines[3], lines[2]]
+    fees = await pages(admin, "/v1/ledger", account="venue")
+    assert told(fees) == ["venue USD 0.25 0.75 fee 1 SPOT", "venue USD 0.50 0.50 fee 1 SPOT"]
+    for client, query, status in ((alice, "?account=venue", 403), (admin, "", 400), (alice, "?asset=EUR", 404)):
+        assert (await client.get(f"/v1/ledger{query}")).status_code == status
+
+    assert [(fill["fee"], fill["fee_asset"]) for fill in await pages(alice, "/v1/fills")] == [("0.50", "USD")]
+    for client, of_maker in ((admin, "USD"), (alice, None)):
+        (seen,) = await pages(client, "/v1/trades")
+        assert (seen.get("maker_fee_asset"), seen["taker_fee_asset"]) == (of_maker, "USD")
+
+    store = venue.service.history.store
+    store.cut(lines[0]["log_index"])
+    venue.service.restore_from_itself()  # Of the part that it lacks, it has the latest trades.
+    await admin.post("/v1/transfers", json={**gift, "reference": "more"})
+    balances = [line["balance"] for line in await pages(alice, "/v1/ledger", asset="USD", sort="oldest")]
+    assert balances == ["1000.00", None, None, "502.50"]
 
 
 async def test_an_account_sees_its_own_past_alone(alice, bob, admin):

@@ -8,21 +8,16 @@ import msgspec
 import pytest
 
 from raftbook.doors.v1.http.accounts import SLICE_ACCOUNTS, balances_of_all
-from raftbook.json_format import command_from_fields, record_to_json
+from raftbook.json_format import record_to_json
 from raftbook.vocabulary.commands import Deposit, Transfer
 from raftbook.vocabulary.types import Number
 from tests.support.keyed_venue import ADMIN, ALICE, ALICES_READER, BOB, BOTH, READER, assert_refused, stream_of
-from tests.support.money import MONEY, SPOT, balances_of
+from tests.support.money import SPOT, balances_of, fund
 from tests.support.sample_orders import order, sell
 from tests.support.stream_client import open_stream
 
 BUY = order(symbol="SPOT", price="100.00", quantity="5")
 SELL = sell(symbol="SPOT", price="100.00", quantity="5")
-
-
-def fund(service):
-    for command in MONEY:
-        service.execute(command_from_fields(command["op"], command))
 
 
 async def test_every_command_about_money_has_a_route(http):
