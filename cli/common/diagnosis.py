@@ -85,7 +85,7 @@ def what_helps(missing: list[Mapping[str, Any]], reasons: Mapping[str, str]) -> 
     return "; ".join(steps)
 
 
-async def remedy_of(client: RaftbookClient, command: Mapping[str, object], report: Mapping[str, Any]) -> str | None:
+async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: Mapping[str, Any]) -> str | None:
     """Says what helps after a refused command. None if the reason in its report says enough."""
     reason = report.get("reason")
     symbol, account = command.get("symbol"), command.get("account", DEFAULT_ACCOUNT)
@@ -99,12 +99,8 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, object], repor
         return await _other_decimals(client, command)
     if reason == Reason.ACCOUNT_BLOCKED.value:
         return f"an administrator can unblock the account with `raftbook account unblock {account}`"
-    is_limit_order = command.get("side") and command.get("order_type") in (None, "limit")
-    has_price = command.get("price") or command.get("spend") or command.get("peg")
-    if reason == Reason.INVALID_ORDER.value and is_limit_order and not has_price:
-        if command.get("peg_offset") is not None:
-            return "add --peg, which says from which side of the book the offset counts"
-        return "add --price, or --type market for an order that trades at once at any price"
+    if reason == Reason.INVALID_ORDER.value:
+        return _missing_option(command["orders"][0] if "orders" in command else command)
     # The report shows an order that is closed already, which says enough.
     if reason == Reason.UNKNOWN_ORDER.value and not report.get("order"):
         name = command.get("client_order_id") or command.get("order_id")
@@ -114,6 +110,20 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, object], repor
         )
     if reason == "forbidden" and account == DEFAULT_ACCOUNT:
         return f"without --account, the account is {DEFAULT_ACCOUNT}; name the key's account with --account"
+    return None
+
+
+def _missing_option(order: Mapping[str, object]) -> str | None:
+    """Of an invalid order that is a limit order, perhaps only by default."""
+    given = {name for name, value in order.items() if value is not None}
+    if "side" not in given or order.get("order_type") not in (None, "limit") or given & {"spend", "proceeds"}:
+        return None
+    if given & {"stop_price", "trailing_percent", "trigger", "if_reached"}:
+        return f"for a stop, add --type {'stop_limit' if 'price' in given else 'stop'}"
+    if "peg_offset" in given and "peg" not in given:
+        return "add --peg, which says from which side of the book the offset counts"
+    if not given & {"price", "peg"}:
+        return "add --price, or --type market for an order that trades at once at any price"
     return None
 
 

@@ -121,7 +121,8 @@ def _submit_again(command: Json) -> str:
 
     if not may_be_repeated(command):
         return "check what it has changed before you submit it again"
-    for name in ("client_order_id", "reference"):
+    for name in ("client_order_id", "client_list_id", "reference"):
         if command.get(name) is not None:
-            return f"submit it again with {option_of(name)} {shlex.quote(str(command[name]))}; it is executed only once"
+            option = option_of(name.replace("list", "order"))
+            return f"submit it again with {option} {shlex.quote(str(command[name]))}; it is executed only once"
     return "submit it again; it is executed only once"

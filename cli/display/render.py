@@ -28,11 +28,16 @@ ORDERS: Final = (
     Column("tif", "time_in_force", rank=9),
     Column("price", "price", right=True),
     Column("stop price", "stop_price", right=True, rank=3, rare=True),
+    Column("trigger", "trigger", rank=3, rare=True),
+    Column("trailing %", "trailing_percent", right=True, rank=3, rare=True),
+    Column("trigger price", "trigger_price", right=True, rank=3, rare=True),
     Column("quantity", "quantity", right=True),
     Column("display", "display_quantity", right=True, rank=10, rare=True),
     Column("filled", "filled_quantity", right=True, rank=7),
     Column("leaves", "leaves_quantity", right=True, rank=5),
     Column("status", "status", rank=2),
+    Column("list", "list_id", right=True, rank=2, rare=True),
+    Column("list type", "list_type", rank=8, rare=True),
     Column("expires (UTC)", "expire_time", rank=11, rare=True),
 )
 
@@ -42,7 +47,7 @@ def _styled(word: str) -> tuple[str, str]:
 
 
 def report_view(report: Json) -> Group:
-    """The report of one submission: its outcome, the order as it stands, and the events."""
+    """The report of one submission: its outcome, its orders as they stand, and the events."""
     from rich.console import Group
     from rich.text import Text
 
@@ -53,11 +58,12 @@ def report_view(report: Json) -> Group:
         outcome.append(f" (submission {report['origin']} / {report['origin_sequence']})", style="dim")
     elif report.get("reason") is not None:
         outcome.append(f": {_reason(report)}")  # It has no place in the log, so no event says why.
-    order = [FittingTable(None, ORDERS, [report["order"]])] if report.get("order") else []
+    orders = [report["order"]] if report.get("order") else report.get("orders")
+    table = [FittingTable(None, ORDERS, orders)] if orders else []
     lines = [event_line(event) for event in report.get("events") or ()]
     if report.get("next") is not None:
         lines.append(f"ask again at {report['next']}")
-    return Group(outcome, *order, *(Text(f"  {line}") for line in lines))
+    return Group(outcome, *table, *(Text(f"  {line}") for line in lines))
 
 
 def report_line(report: Json) -> str:
@@ -70,11 +76,14 @@ def report_line(report: Json) -> str:
 
 
 _WORDS: Final = {
-    **dict.fromkeys(("symbol", "client_order_id", "side", "key_id", "role", "name", "quantity"), "{}"),
-    "spend": "for {}",
+    **dict.fromkeys(("symbol", "client_list_id", "list_type", "client_order_id", "side"), "{}"),
+    **dict.fromkeys(("key_id", "role", "name", "quantity"), "{}"),
+    **dict.fromkeys(("spend", "proceeds"), "for {}"),
     "price": "@ {}",
     "peg": "peg {}",
     "stop_price": "stop {}",
+    "trigger": "or {}",
+    "trailing_percent": "trailing {} %",
     "display_quantity": "displays {}",
     "leaves_quantity": "leaves {}",
     "canceled_count": "{} canceled",
@@ -115,6 +124,10 @@ def event_line(event: Json) -> str:
     told = {name: event.get(name) for name in _WORDS}
     if not kind.startswith(_OF_ACCOUNTS):
         told["account"] = None
+    if told["client_order_id"] is not None:
+        told["client_list_id"] = told["list_type"] = None
+    if told["stop_price"] is None:
+        told["trigger"] = None
     if kind == "transferred":
         kind = event["op"]
     if told["price"] is None and event.get("order_type") in ("market", "stop"):
@@ -254,6 +267,7 @@ INSTRUMENTS: Final = (
     Column("paid in", "quote_asset", rank=13, rare=True),
     Column("maker fee %", "maker_fee", right=True, rank=13, rare=True),
     Column("taker fee %", "taker_fee", right=True, rank=13, rare=True),
+    Column("fee asset", "fee_asset", rank=13, rare=True),
     Column("status", "status", rank=1),
 )
 BALANCES: Final = (

@@ -18,11 +18,16 @@ from typing import IO, Any, Final, Literal, Union, get_args, get_origin
 from cli.display.errors import WrongUsageError, tell
 from cli.display.tables import TIME_FIELDS, Json
 
-ORDER_COLUMNS: Final = (
+_FIRST_ORDER_COLUMNS: Final = (
     *("order_id", "client_order_id", "account", "symbol", "side", "order_type", "time_in_force", "price"),
     *("stop_price", "quantity", "filled_quantity", "leaves_quantity", "display_quantity", "visible_quantity"),
     *("notional", "status", "post_only", "expire_time", "self_trade_prevention"),
 )
+_LAST_ORDER_COLUMNS: Final = (
+    *("trigger", "trailing_percent", "if_reached", "generation", "label", "list_id", "client_list_id", "list_type"),
+)
+"""They end each row, so that the other columns keep their places."""
+ORDER_COLUMNS: Final = (*_FIRST_ORDER_COLUMNS, *_LAST_ORDER_COLUMNS)
 REPORT_COLUMNS: Final = (
     *("line", "outcome", "reason", "detail", "log_index", "timestamp", "origin", "origin_sequence"),
     *ORDER_COLUMNS,
@@ -36,7 +41,10 @@ FILL_COLUMNS: Final = (
     *("trade_id", "timestamp", "account", "symbol", "side", "price", "quantity", "fee", "liquidity", "order_id"),
     *("client_order_id", "closes_order", "auction", "log_index", "fee_asset"),
 )
-ENDED_ORDER_COLUMNS: Final = (*ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason")
+ENDED_ORDER_COLUMNS: Final = (
+    *(*_FIRST_ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason"),
+    *_LAST_ORDER_COLUMNS,
+)
 TRANSFER_COLUMNS: Final = ("timestamp", "op", "account", "to_account", "asset", "amount", "reference", "log_index")
 LEDGER_COLUMNS: Final = (
     *("timestamp", "account", "asset", "amount", "balance", "cause", "trade_id", "symbol", "order_id", "reference"),
@@ -46,7 +54,7 @@ BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit",
 
 _TEXTS: Final = (
     *("client_order_id", "account", "to_account", "asset", "reference", "symbol", "origin", "reason", "detail"),
-    *("fee_asset", "other_account"),
+    *("fee_asset", "other_account", "client_list_id", "label"),
 )
 _PLAIN_TEXT: Final = re.compile(
     r"(?!(true|false|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[ ./-]?[0-9]+)$)[a-z_]", re.IGNORECASE
@@ -64,14 +72,18 @@ def row_writer(columns: Sequence[str], file: IO[str] | None = None) -> Callable[
 
 
 def report_writer() -> Callable[[Json], None]:
-    """As `row_writer`, for reports: the outcome, and the order as it stands or as it was refused."""
+    """As `row_writer`, for reports: the outcome, and the order as it stands or as it was refused.
+
+    A list that was accepted has a row for each of its orders.
+    """
     write_row = row_writer(REPORT_COLUMNS)
 
     def write(report: Json) -> None:
         event: Json = next(iter(report.get("events") or ()), {})
-        order: Json = report.get("order") or {}
         own = {name: value for name, value in report.items() if value is not None}
-        write_row({**event, **order, **own, "status": order.get("status"), "outcome": report["status"]})
+        order: Json = report.get("order") or {}
+        for row in report.get("orders") or [{**event, **order, "status": order.get("status")}]:
+            write_row({**row, **own, "status": row["status"], "outcome": report["status"]})
         sys.stdout.flush()  # Somebody may wait for the answer to one order before sending the next.
 
     return write

@@ -25,6 +25,7 @@ STYLES: Final = {
     "accepted": "green",
     "open": "green",
     "untriggered": "blue",
+    "inactive": "blue",
     "filled": "cyan",
     "trading": "green",
     "auction": "magenta",

@@ -31,6 +31,7 @@ from cli.display.output import OutputFormat, print_json, progress_bar, wants_tab
 from cli.display.render import report_line
 from cli.display.spreadsheet import report_writer
 from cli.files.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, lines_of_pipe, read_command
+from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.order_files import Line
 from raftbook.vocabulary.types import Reason
@@ -205,7 +206,7 @@ class BulkSubmission:
         lost = self.under_way[:sent]
         for command in lost:
             if command.order_key is not None:
-                self._lost_answers.lose(command.order_key, command.client_order_id)
+                self._lost_answers.lose(command.order_key, command.client_id)
         sentence = f"{len(lost):,} command{'s were' if len(lost) != 1 else ' was'} sent and not answered"
         doubtful = [command for command in lost if not may_be_repeated(command.document)]
         if doubtful:
@@ -217,7 +218,7 @@ class BulkSubmission:
         sentence += f"; when `raftbook cluster status` shows a leader, {self.how_to_go_on}"
         if not doubtful:
             sentence += "; each order is entered only once"
-        names = [command.client_order_id for command in lost if command.client_order_id]
+        names = named_order_ids(command.document for command in lost)
         return OutcomeUnknownError(sentence, client_order_ids=names)
 
     async def _documents(self) -> AsyncIterator[Json]:
@@ -238,16 +239,17 @@ class BulkSubmission:
             self._answer(entry)
 
     def _note(self, command: FileCommand, report: Json) -> None:
-        if command.document["op"] == "new" and any(event.get("duplicate", False) for event in report["events"]):
+        is_new = command.document["op"] in ID_FIELDS
+        if is_new and any(event.get("duplicate", False) for event in report["events"]):
             self._repeated += 1
-            self._batch_helps |= command.client_order_id.startswith(MADE_ID_PREFIX)
+            self._batch_helps |= command.client_id.startswith(MADE_ID_PREFIX)
             follows = self._repeated_lines and self._repeated_lines[-1].stop >= command.line
             first = self._repeated_lines.pop().start if follows else command.line
             self._repeated_lines.append(range(first, command.line + 1))
-        elif command.document["op"] == "new":
+        elif is_new:
             self._has_entered |= report["status"] == "accepted"
         if command.order_key is not None:
-            self._lost_answers.answer(command.client_order_id)
+            self._lost_answers.answer(command.client_id)
         if report.get("reason") == Reason.UNKNOWN_SYMBOL.value:
             self._unknown_symbols.setdefault(str(report["events"][0]["symbol"]))
 
@@ -274,7 +276,7 @@ async def _from_pipe(
             yield refusal(line, error)
             continue
         if command.order_key is not None:
-            command.document["client_order_id"] = lost_answers.take(command.order_key) or new_client_order_id()
+            command.document[command.id_field] = lost_answers.take(command.order_key) or new_client_order_id()
         yield command
 
 

@@ -5,7 +5,8 @@ first command is sent.
 
 In a file, an order without a `client_order_id` gets one made from its fields, the number of equal orders after it, and
 the name of the batch. So an order keeps its id when other lines of its file are corrected, added or removed. An equal
-order of another file gets the same id, since nothing tells that file from a corrected one.
+order of another file gets the same id, since nothing tells that file from a corrected one. A list gets its
+`client_list_id` in the same way.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from typing import IO, TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from cli.display.errors import WrongUsageError, tell
+from raftbook.client.arguments import ID_FIELDS
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import Json, KeptConditions
 from raftbook.json_format.typed.iso_times import mistaken_unit
@@ -42,6 +44,7 @@ MADE_ID_PREFIX: Final = "file-"
 _UNNAMED: Final = "unnamed"
 _encoder: Final = msgspec.json.Encoder(order="sorted")
 _document_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_orders_decoder: Final = msgspec.json.Decoder(list[dict[str, msgspec.Raw]])
 _row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, msgspec.Raw])
 
 
@@ -53,9 +56,17 @@ class FileCommand(NamedTuple):
     order_key: int | None
 
     @property
-    def client_order_id(self) -> str:
-        """Empty where the command has none."""
-        return str(self.document.get("client_order_id", ""))
+    def id_field(self) -> str:
+        return _id_field(self.document)
+
+    @property
+    def client_id(self) -> str:
+        """Of its order or list. Empty if the command has none."""
+        return str(self.document.get(self.id_field, ""))
+
+
+def _id_field(document: Json) -> str:
+    return ID_FIELDS.get(str(document["op"]), "client_order_id")
 
 
 async def lines_of_pipe(
@@ -105,12 +116,13 @@ def read_command(line: Line) -> FileCommand:
         return _UNNAMED
 
     command = command_of(line, name, KeptConditions())
-    if mistake := mistaken_unit(getattr(command, "expire_time", None) or 0):
-        raise InvalidCommandError(f"expire_time: {mistake}", "expire_time")
+    for order in getattr(command, "orders", (command,)):
+        if mistake := mistaken_unit(getattr(order, "expire_time", None) or 0):
+            raise InvalidCommandError(f"expire_time: {mistake}", "expire_time")
     document = _document_of(line.text or b"")
     if not is_unnamed:
         return FileCommand(line.number, document, None)
-    document.pop("client_order_id", None)  # It may be there as null.
+    document.pop(_id_field(document), None)  # It may be there as null.
     key = int.from_bytes(blake2b(_encoder.encode(document), digest_size=8).digest())
     return FileCommand(line.number, document, key)
 
@@ -119,9 +131,11 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     """The fields of a JSON object. Values that we do not use stay as written, so that numbers are exact."""
     values = respelled(_document_decoder.decode(text))
     document: Json = {**values}
-    for name in ("op", "client_order_id"):
+    for name in ("op", *ID_FIELDS.values()):
         if name in values:
             document[name] = msgspec.json.decode(values[name])
+    if "orders" in values:  # Then the id of a list does not depend on how its JSON is laid out.
+        document["orders"] = [respelled(order, may_add_op=False) for order in _orders_decoder.decode(values["orders"])]
     return document
 
 
@@ -167,7 +181,8 @@ class OrderFile:
             self.count += 1
             if command.order_key is not None:
                 keys.append(command.order_key)
-            self._rows.write(_encoder.encode((command.line, command.order_key, command.document)) + b"\n")
+            row = _encoder.encode((command.line, command.order_key, command.document))
+            self._rows.write(row.replace(b"\n", b" ") + b"\n")  # An array may be written over several lines.
         if faults:
             raise WrongUsageError(_explained(name, faults))
         self._equal_after = Counter(key for key, following in pairwise(sorted(keys)) if key == following)
@@ -184,7 +199,7 @@ class OrderFile:
                     self._equal_after[key] -= 1
                 place = f"{equal_after} {self._batch}\n".encode(errors="surrogateescape")
                 name = blake2b(place + bytes(text), digest_size=12).hexdigest()
-                document["client_order_id"] = f"{MADE_ID_PREFIX}{name}"
+                document[_id_field(document)] = f"{MADE_ID_PREFIX}{name}"
             if line >= first_line:
                 yield FileCommand(line, document, key)
 

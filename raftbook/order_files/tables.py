@@ -29,6 +29,7 @@ _TIMES: Final = frozenset({"date", "time", "datetime"})
 _PROSE: Final = frozenset({"name", "description", "comment", "comments", "note", "notes", "remark", "remarks"})
 _WITHOUT_MEANING: Final = _TIMES | _PROSE | _STATE_OF_ORDER | {"exch", "exchange", "currency", "sectype", "baskettag"}
 """Columns that match no field of a command. They are skipped."""
+_OF_LISTS: Final = frozenset({"listid", "clientlistid", "listtype"})
 _TOTALS: Final = ("total", "sum", "subtotal", "grand total")
 _LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
 """What programs write for a missing value, and for a long number that they have rounded."""
@@ -75,7 +76,9 @@ class Table:
                     self._warn_of_order(row, str(fields.get("account", "")))
                     fields.pop("order_id", None)  # The exchange gives each order a number of its own,
                     if fields.get("time_in_force") == "day" and self._is_list_of_orders:
-                        fields.pop("expire_time", None)  # and a day order its expiry.
+                        fields.pop("expire_time", None)  # a day order its expiry,
+                    if fields.get("order_type") == "stop" and self._is_list_of_orders:
+                        fields.pop("price", None)  # and a stop that buys its price.
                 yield command_line(row.number, fields, self._defaults)
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
 
@@ -183,6 +186,11 @@ class Table:
                 name = others.pop(place)
                 if plain_name(name) in _WITHOUT_MEANING:
                     self._notes.append(f"column {name!r} skipped: a command has no such field")
+                elif plain_name(name) in _OF_LISTS:
+                    raise InvalidCommandError(
+                        f"line {row.number} is an order of a list (column {name!r}), and a table cannot link orders; "
+                        "remove such rows, and write each list as JSON"
+                    )
                 elif COLUMNS_OF_RECORDS.fullmatch(plain_name(name)):
                     raise _refusal_of_records(f"it has the column {name!r}")
                 else:

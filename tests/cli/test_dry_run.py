@@ -8,16 +8,19 @@ from decimal import Decimal
 import httpx
 import pytest
 
-from cli.files.dry_run import DryRun, in_words, view_for
+from cli.files.dry_run import DryRun, in_words
+from cli.files.market_view import view_for
 from raftbook.client import RaftbookClient
 from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.memory_node import START_TIME, MemoryNode
 from tests.support.money import MONEY
+from tests.support.sample_orders import bracket
 from tests.tiers import seeds
 
 SPEC = {"op": "add_instrument", "symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0}
+TRADERS = (("alice", "buy"), ("bob", "sell"))
 NOW = START_TIME + 10**12
 
 
@@ -73,6 +76,35 @@ async def test_a_copy_of_a_pegged_order_is_known_by_what_was_entered(book):
     await submit(book, pegged)
     copy, other = await try_out(book, pegged, new("alice", "p", "buy", "1", "100.00"))
     assert (in_words(copy)[:20], other["reason"]) == ("was submitted before", "duplicate_client_order_id")
+
+
+async def test_it_goes_on_from_the_lists_and_trailing_stops_that_the_account_has(client):
+    def spot(*terms, **further):
+        return {**new(*terms, **further), "symbol": "SPOT"}
+
+    def certain(told):
+        names = ("event", "client_order_id", "status", "price", "quantity", "reason", "duplicate")
+        return told["status"], [[event.get(name) for name in names] for event in told["events"]]
+
+    linked = {"op": "new_list", **bracket(symbol="SPOT")}
+    buying = spot("alice", "up", "buy", "1", order_type="stop", trailing_percent="7.5")
+    for_amount = spot("bob", "p", "sell", None, proceeds="250")
+    before = [linked, for_amount, buying, spot("bob", "down", "sell", "1", order_type="stop", trailing_percent="3.33")]
+    await submit(client, *MONEY, *before)
+    await client.deposit("alice", "USD", "100", reference="w2")
+    commands = [
+        *before,
+        spot("alice", "too-much", "sell", "1", "200"),  # The exits hold what the entry has bought.
+        spot("bob", "fills", "sell", "3", "100"),
+        *(spot(who, f"t{price}", side, "1", price) for price in ("96.68", "96.67") for who, side in TRADERS),
+        {"op": "cancel", "account": "alice", "client_order_id": "l1-3"},
+        *(spot(who, f"t{price}", side, "1", price) for price in ("103.92", "103.93") for who, side in TRADERS),
+    ]
+    estimates = await try_out(client, *commands)
+    assert [*map(certain, estimates)] == [*map(certain, await client.submit_many(commands))]
+    assert in_words(estimates[0]) == "was submitted before: order 1 is open, order 2 is inactive, order 3 is inactive"
+    triggered = [event for one in estimates for event in one["events"] if event["event"] == "order_triggered"]
+    assert [event["client_order_id"] for event in triggered] == ["down", "up"]
 
 
 class TestWhatItSays:

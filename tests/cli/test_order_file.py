@@ -41,7 +41,7 @@ def order_file(text, **options):
 
 
 def ids(text, **options):
-    return [command.client_order_id for command in order_file(text, **options).commands()]
+    return [command.client_id for command in order_file(text, **options).commands()]
 
 
 @pytest.mark.parametrize("error", ["#N/A", "#DIV/0!"])
@@ -70,7 +70,7 @@ class TestIds:
     def test_are_the_same_from_a_later_line_on(self):
         text = text_of(ORDER, ORDER, OTHER, ORDER)
         later = list(order_file(text).commands(first_line=3))
-        assert [command.client_order_id for command in later] == ids(text)[2:]
+        assert [command.client_id for command in later] == ids(text)[2:]
         assert [command.line for command in later] == [3, 4]
 
     def test_do_not_depend_on_how_a_line_is_written(self):

@@ -185,7 +185,10 @@ class TestWrongUsage:
                 ("replace", "--client-order-id", "a1", "--display-quantity", "-1"),
                 ["--display-quantity: ", "zero or more"],
             ),
-            (("orders", "--status", "done"), ["open, filled, canceled, rejected, expired, untriggered or all"]),
+            (
+                ("orders", "--status", "done"),
+                ["open, filled, canceled, rejected, expired, untriggered, inactive or all"],
+            ),
             (("instrument", "add", "ACME"), ["price_decimals"]),
             (("instrument", "add", "ACME,price_decimals=x"), ["price_decimals"]),
             (

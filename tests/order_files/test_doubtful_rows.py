@@ -6,7 +6,6 @@ from datetime import date
 
 import pytest
 
-from cli.display.spreadsheet import ENDED_ORDER_COLUMNS
 from raftbook.errors import InvalidCommandError
 from raftbook.order_files import OrderFileReader
 
@@ -79,7 +78,7 @@ def test_sent_without_a_word(names, rows):
         (",timestamp", "3,5,2021-05-19T00:00:00Z"),
         (",id,time", "3,5,1,2021-05-19T00:00:00Z"),
         (",Venue,Status", "3,5,X,Filled"),
-        ("," + ",".join(ENDED_ORDER_COLUMNS[-4:]), "3,5,,2026-06-10T00:00:00Z,2026-06-10T00:00:01Z,requested"),
+        (",average_price,accepted_at,ended_at,reason", "3,5,,2026-06-10T00:00:00Z,2026-06-10T00:00:01Z,requested"),
     ],
 )
 def test_a_record_of_the_past_gets_no_advice_that_would_make_orders_of_it(names, row):

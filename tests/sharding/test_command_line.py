@@ -11,7 +11,8 @@ from cli.commands.operating.cluster import advice
 from cli.commands.operating.verify import advice_after
 from cli.common.diagnosis import why_no_quorum
 from cli.display.errors import WrongUsageError
-from cli.files.dry_run import DryRun, in_words, view_for
+from cli.files.dry_run import DryRun, in_words
+from cli.files.market_view import view_for
 from cli.top.app import TopApp
 from cli.top.source import Source
 from raftbook.json_format import command_from_fields

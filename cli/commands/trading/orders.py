@@ -10,13 +10,14 @@ import typer
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.diagnosis import of_account
+from cli.common.linked_orders import Links, list_of
 from cli.common.submission import WAIT_S, submit_and_report, submits
 from cli.display.errors import WrongUsageError, option_of
 from cli.display.output import OutputFormat, print_result
 from cli.display.render import ORDERS
 from cli.display.spreadsheet import print_orders
 from cli.display.tables import FittingTable
-from raftbook.vocabulary.commands import CancelAfter, CancelAll, CancelOrder, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import CancelAfter, CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.types import OrderStatus, Side
 
 app = typer.Typer()
@@ -37,8 +38,9 @@ Order = Annotated[
     options.fields_of_command(
         NewOrder,
         account="The account that the order belongs to.",
-        client_order_id="Your id for the order. If a submission fails, repeat it with the same id.",
-        order_type="Default: limit. limit and stop_limit need --price; stop and stop_limit need --stop-price.",
+        client_order_id="Your id for the order or its list. If a submission fails, repeat it with the same id.",
+        order_type="Default: limit. limit and stop_limit need --price; stop and stop_limit need --stop-price or "
+        "--trailing-percent.",
         time_in_force="Time in force. Default: gtc; ioc for a market order, gtd with --expire-time.",
         post_only="Refuse the order if it would trade at once.",
         self_trade_prevention="What to do instead of trading with an own order. Default: the instrument's mode.",
@@ -63,6 +65,7 @@ def submit(
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
     order: Order,
+    links: Links,
     wait: str = options.choice(
         "--wait",
         ["committed", "pending"],
@@ -78,6 +81,8 @@ def submit(
 
     For one order, it prints the report. The exit code is 1 if the order was refused and 3 if the outcome is unknown.
     In that case submit the order again with the same client order id: it is executed only once.
+
+    --take-profit, --stop-loss and --or-stop link other orders to it. All are entered together, or none.
 
     For a file, it prints one report per order, in the order of the file, and progress on standard error.
     """
@@ -96,16 +101,20 @@ def submit(
         return
     if batch is not None or from_line > 1 or sheet is not None:
         raise WrongUsageError("--batch, --from-line and --sheet need --file; add a file of orders, or leave them out")
-    for name in ("symbol", "side", "quantity") if order["spend"] is None else ("symbol", "side"):
+    has_amount = order["spend"] is not None or order["proceeds"] is not None
+    for name in ("symbol", "side") if has_amount else ("symbol", "side", "quantity"):
         if order[name] is None:
             raise WrongUsageError(f"--{name} is missing; add it, or submit a file of orders with --file")
+    from cli.common.decimals import NodeDecimals
+
+    linked = list_of(order, links, NodeDecimals(access))
     if dry_run:
         from cli.files.dry_run import dry_run_order
 
-        dry_run_order(order, access=access, output=output)
+        dry_run_order(linked or {"op": "new", **order}, access=access, output=output)
     else:
         wait_s = timeout_s if wait == "committed" else 0.0
-        submit_and_report(NewOrder, order, access=access, output=output, wait_s=wait_s)
+        submit_and_report(NewList if linked else NewOrder, linked or order, access=access, output=output, wait_s=wait_s)
 
 
 def _check_options_with_file(context: typer.Context) -> None:
@@ -117,12 +126,18 @@ def _check_options_with_file(context: typer.Context) -> None:
             raise WrongUsageError(f"{parameter.opts[0]} has no effect with --file; leave it out")
 
 
-submits(app, "cancel", CancelOrder, "Cancels one order, given by --client-order-id or --order-id.", **ORDER_NAME)
+submits(
+    app,
+    "cancel",
+    CancelOrder,
+    "Cancels one order, given by --client-order-id or --order-id, and the other orders of its list.",
+    **ORDER_NAME,
+)
 submits(
     app,
     "cancel-all",
     CancelAll,
-    "Cancels all open and untriggered orders of an account.",
+    "Cancels all open orders of an account, also stops and exits that wait.",
     symbol="Only this instrument.",
     side="Only this side.",
 )
@@ -160,7 +175,7 @@ def orders(
     status: str = options.choice(
         "--status",
         [*(status.label for status in OrderStatus), "all"],
-        "Only orders with this status. open includes stops that have not triggered.",
+        "Only orders with this status. open includes untriggered stops and inactive exits.",
         default="open",
     ),
     read: options.Read,

@@ -1,0 +1,113 @@
+"""The options of `raftbook submit` that make a list of one order: a bracket, or a pair."""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
+
+from cli.common import options
+from cli.common.submission import new_client_order_id
+from cli.display.errors import WrongUsageError, option_of
+from raftbook.errors import InvalidCommandError
+
+if TYPE_CHECKING:
+    from cli.display.tables import Json
+    from raftbook.json_format.decimals import Decimals
+
+_OF_THE_LIST: Final = ("symbol", "account", "valid_for_s")
+_OF_EACH_ORDER: Final = ("self_trade_prevention", "generation", "label")
+_STOPS: Final = ("stop", "stop_limit")
+_PLACE: Final = re.compile(r"orders\[(\d)\](: |\.)")
+
+
+def _price(name: str, explanation: str) -> Any:
+    return options.text(name, "PRICE", explanation, default=..., parser=options.amount("price"))
+
+
+class Links(NamedTuple):
+    take_profit: Annotated[
+        str | None, _price("--take-profit", "When the order is filled, enter a limit order on the other side.")
+    ] = None
+    stop_loss: Annotated[
+        str | None, _price("--stop-loss", "When the order is filled, enter a stop on the other side.")
+    ] = None
+    or_stop: Annotated[
+        str | None, _price("--or-stop", "Also enter a stop on the same side. One of the two cancels the other.")
+    ] = None
+
+
+def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
+    """The fields of the list, or None without links. Raises WrongUsageError or InvalidCommandError."""
+    from raftbook.json_format import KeptConditions, command_from_fields
+
+    given = [name for name, price in links._asdict().items() if price is not None]
+    if not given:
+        return None
+    _check_options(order, given)
+    first = {name: value for name, value in order.items() if name not in (*_OF_THE_LIST, "client_order_id")}
+    fields = {
+        **{name: order[name] for name in _OF_THE_LIST},
+        "client_list_id": order["client_order_id"],
+        "list_type": "oco" if "or_stop" in given else "oto" if len(given) == 1 else "otoco",
+        "orders": [first, *(_linked_order(order, name, getattr(links, name)) for name in given)],
+    }
+    kept = KeptConditions()
+    try:
+        command = command_from_fields(
+            "new_list", fields, generate_client_order_id=new_client_order_id, admit=kept, decimals=decimals
+        )
+    except InvalidCommandError as error:
+        raise InvalidCommandError(_about_options(str(error), given)) from error
+    document: Json = kept.document(command)
+    if document["list_type"] != "oto":
+        _check_pair(document["orders"][-2], document["orders"][-1], ["price", *given][-2:])
+    return document
+
+
+def _check_options(order: Json, given: list[str]) -> None:
+    if "or_stop" in given and len(given) > 1:
+        raise WrongUsageError(
+            f"--or-stop does not go with {option_of(given[0])}; to protect a new position, use --take-profit and "
+            "--stop-loss; for one that you have, use --price and --or-stop"
+        )
+    if "or_stop" in given and (order["order_type"] == "market" or order["quantity"] is None):
+        raise WrongUsageError("--or-stop needs an order that waits, with --quantity; a market order trades at once")
+    if "or_stop" in given and order["time_in_force"] in ("ioc", "fok") and order["order_type"] not in _STOPS:
+        raise WrongUsageError(f"--or-stop needs an order that waits; leave out --tif {order['time_in_force']}")
+    for name in ("trailing_percent", "trigger", "if_reached"):
+        if order[name] is not None and order["order_type"] not in _STOPS:
+            raise WrongUsageError(
+                f"{option_of(name)} is for the order itself, which is not a stop; to give it to "
+                f"{option_of(given[-1])}, write the list as JSON and submit it with --file"
+            )
+
+
+def _linked_order(order: Json, name: str, price: str) -> dict[str, object]:
+    shared = {field: order[field] for field in _OF_EACH_ORDER}
+    terms = {"price": price} if name == "take_profit" else {"order_type": "stop", "stop_price": price}
+    if name == "or_stop":
+        return {"side": order["side"], "quantity": order["quantity"], **terms, **shared}
+    return {"side": "sell" if order["side"] == "buy" else "buy", **terms, **shared}
+
+
+def _about_options(error: str, given: list[str]) -> str:
+    """An error of the list, as one of the option that is at fault."""
+    place = _PLACE.match(error)
+    if place is None:
+        return re.sub("^client_list_id", "client_order_id", error)
+    rest = error[place.end() :]
+    return rest if place[1] == "0" else re.sub(r"^\w*price", given[int(place[1]) - 1], rest)
+
+
+def _check_pair(limit: Json, stop: Json, names: list[str]) -> None:
+    """With their prices swapped, one of the two would run at once."""
+    if limit["order_type"] != "limit" or "price" not in limit or "peg" in limit:
+        return
+    gain = Decimal(limit["price"]) - Decimal(stop["stop_price"])
+    where, is_right = ("above", gain > 0) if stop["side"] == "sell" else ("below", gain < 0)
+    if not is_right:
+        raise WrongUsageError(
+            f"{option_of(names[0])} must be {where} {option_of(names[1])}, since both {stop['side']}; check the two "
+            "prices and --side"
+        )

@@ -1,0 +1,290 @@
+"""The market as a node shows it, and a local exchange that starts with it. A dry run works with both."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from cli.display.errors import WrongUsageError
+from cli.files.matcher import execute
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.listing import Fees
+from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of
+from raftbook.engine.trading.triggers import await_trigger
+from raftbook.json_format import (
+    command_from_fields,
+)
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.commands import NO_QUANTITY, TAIL, Command, NewList, SetStatus
+from raftbook.vocabulary.fields import Amount, Word
+from raftbook.vocabulary.records import AccountRecord
+from raftbook.vocabulary.snapshot_rows import OrderRow
+from raftbook.vocabulary.types import (
+    FEE_DECIMALS,
+    HUNDRED_PERCENT,
+    NEWEST_LEVEL,
+    PERCENT_DECIMALS,
+    AccountStatus,
+    ListType,
+    Number,
+    OrderStatus,
+    OrderType,
+    SelfTradePrevention,
+    Side,
+    TimeInForce,
+    TradingStatus,
+)
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+    from raftbook.engine.state.order_book import OrderBook
+
+
+class MarketView(NamedTuple):
+    """The market as nodes show it, in the documents of the HTTP interface.
+
+    `books` holds level 3 books by symbol. `last_prices` holds the symbols that have traded. `orders` holds the orders,
+    in every status, of the accounts that the commands name. If orders are backed by money, `accounts` and `balances`
+    are those of these accounts.
+
+    No document shows whether an exit was entered without a quantity. So it counts as such if the commands enter it so.
+    `unsized_exits` has the accounts and client order ids of these.
+    """
+
+    instruments: Sequence[Mapping[str, Any]]
+    books: Mapping[str, Mapping[str, Any]]
+    last_prices: Mapping[str, str]
+    orders: Sequence[Mapping[str, Any]]
+    assets: Sequence[Mapping[str, Any]] = ()
+    accounts: Sequence[Mapping[str, Any]] = ()
+    balances: Sequence[Mapping[str, Any]] = ()
+    feature_level: int = 1
+    unsized_exits: Collection[tuple[str, str]] = ()
+
+    @property
+    def log_index(self) -> int:
+        """The log index of the oldest book."""
+        return min((int(book["log_index"]) for book in self.books.values()), default=0)
+
+
+def _of_one_shard(
+    gateway: Mapping[str, Any], instruments: Sequence[Mapping[str, Any]], commands: Sequence[Command]
+) -> tuple[Mapping[str, Any], list[Mapping[str, Any]]]:
+    """The cluster and the instruments of the shard that the commands name. Each shard has its own order ids."""
+    symbols = {getattr(command, "symbol", None) for command in commands}
+    shards = [shard for shard in gateway["shards"] if symbols.intersection(shard["symbols"])]
+    own = [instrument for instrument in instruments for shard in shards if instrument["shard"] == shard["shard"]]
+    if len(shards) != 1 or any("base_asset" in instrument for instrument in own):
+        raise WrongUsageError(
+            "through a gateway, --dry-run can try only orders of one shard without money; give --url of a node of the "
+            "shard"
+        )
+    return shards[0]["cluster"] or {}, [{name: one[name] for name in one if name != "shard"} for one in own]
+
+
+async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> MarketView:
+    """The part of the market that these commands concern."""
+    cluster: Mapping[str, Any] = await client.cluster()
+    instruments: Sequence[Mapping[str, Any]] = await client.instruments()
+    if "shards" in cluster:
+        cluster, instruments = _of_one_shard(cluster, instruments, commands)
+    accounts = {str(account) for command in commands if (account := getattr(command, "account", None)) is not None}
+    orders: list[Any] = []
+    for account in sorted(accounts):
+        orders += await client.orders(account=account, status="all")
+    # An account's orders may be anywhere, and a command may name one of them by its number alone.
+    concerned = {getattr(command, "symbol", None) for command in commands} | {order["symbol"] for order in orders}
+    books: dict[str, Mapping[str, Any]] = {}
+    last_prices: dict[str, str] = {}
+    known = [instrument["symbol"] for instrument in instruments]
+    for symbol in known:
+        if symbol in concerned:
+            books[symbol] = await client.book(symbol, level=3)
+            last_prices.update([(symbol, trade["price"]) for trade in await client.trades(symbol, limit=1)])
+    view = MarketView(
+        instruments,
+        books,
+        last_prices,
+        [order for order in orders if order["symbol"] in known],
+        feature_level=min(NEWEST_LEVEL, cluster.get("feature_level", 1)),
+        unsized_exits={
+            (order.account, order.client_order_id)
+            for command in commands
+            if isinstance(command, NewList)
+            for order in command.orders[1:]
+            if order.quantity == NO_QUANTITY
+        },
+    )
+    if not any("base_asset" in instrument for instrument in instruments):
+        return view
+    return view._replace(
+        assets=await client.assets(),
+        accounts=[await client.account(account) for account in sorted(accounts)],
+        balances=[balance for account in sorted(accounts) for balance in await client.balances(account=account)],
+    )
+
+
+# ---------------------------------------------------------------- the local exchange
+
+
+def exchange_of(view: MarketView) -> Exchange:
+    """An exchange with the books in `view`: the accounts' own orders as a whole, and the visible part of all others."""
+    exchange = Exchange(feature_level=view.feature_level)
+    additions = (
+        *(command_from_fields("add_asset", asset) for asset in view.assets),
+        *(
+            command_from_fields(
+                "add_instrument", {name: value for name, value in instrument.items() if name != "status"}
+            )
+            for instrument in view.instruments
+        ),
+    )
+    execute(exchange, *additions)
+    _give_money(exchange, view)
+    _add_orders(exchange, view)
+    halted = (instrument for instrument in view.instruments if instrument["status"] != TradingStatus.TRADING.label)
+    execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in halted))
+    return exchange
+
+
+def _add_orders(exchange: Exchange, view: MarketView) -> None:
+    shown = {
+        row["order_id"]: {**row, "symbol": symbol, "side": side}
+        for symbol, book in view.books.items()
+        for side, rows in (("buy", book["bids"]), ("sell", book["asks"]))
+        for row in rows  # By priority.
+    }
+    own = {one["order_id"]: one for one in view.orders}
+    # The books were read later. An order that has left or joined one since counts as the book shows it.
+    orders = {
+        order_id: _order(one, exchange, is_unsized=(one["account"], one["client_order_id"]) in view.unsized_exits)
+        for order_id, one in own.items()
+        if (one["status"] == OrderStatus.OPEN.label and "price" in one) == (order_id in shown)
+    }
+    _link(exchange, orders.values())
+    others = "-".join(["others", *sorted({one["account"] for one in view.orders})])  # Unlike all of them.
+    for order_id, row in shown.items():
+        if order_id not in orders:
+            names = {"client_order_id": str(order_id), "account": others}
+            orders[order_id] = _order({**_FOREIGN, **row, **names, "leaves_quantity": row["quantity"]}, exchange)
+        order = orders[order_id]
+        exchange.books[order.symbol].side_of(order.side).add_at(order.price, order)
+    for symbol, price in view.last_prices.items():
+        book = exchange.books[symbol]
+        book.last_trade = _units(price, book.instrument.price_decimals)
+    registry = exchange.registry
+    registry.last_order_id = max((*own, *shown), default=0)
+    for order_id, order in sorted(orders.items()):
+        if not order.is_live:
+            registry.closed.add(order)
+            continue
+        registry.add(order)
+        if order_id not in shown:
+            _let_wait(order, own[order_id], exchange.books[order.symbol])
+
+
+def _link(exchange: Exchange, orders: Iterable[Order]) -> None:
+    """Links the live orders of each list, and lets it hold its money."""
+    lists: dict[int, OrderList] = {}
+    for order in orders:
+        if order.is_live and (list_id := number_in(order.tail, "list_id")) != NONE:
+            lists.setdefault(list_id, OrderList(order)).add(order)
+    for list_id, order_list in lists.items():
+        order_list.hold()
+        if order_list.orders[0].status == OrderStatus.INACTIVE:  # Its entry is filled.
+            exchange.books[order_list.listing.symbol].due_lists[list_id] = order_list
+
+
+def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
+    """A live order that the book does not show."""
+    if order.status == OrderStatus.INACTIVE:
+        book.inactive[order.order_id] = order
+    elif order.status == OrderStatus.OPEN:  # It waits for an auction.
+        book.side_of(order.side).unpriced.append(order)
+    elif "trigger_price" in json:
+        # All best prices that give this trigger price act alike. This is the one nearest to it.
+        scaled = _units(json["trigger_price"], book.instrument.price_decimals) * HUNDRED_PERCENT
+        percent = _units(json["trailing_percent"], PERCENT_DECIMALS)
+        is_buy = order.side == Side.BUY
+        best = scaled // (HUNDRED_PERCENT + percent) if is_buy else -(scaled // (percent - HUNDRED_PERCENT))
+        book.last_arrival += 1
+        order.arrival = book.last_arrival
+        book.trail_of(order).add(order, best)
+    else:
+        await_trigger(order, book)
+
+
+def _give_money(exchange: Exchange, view: MarketView) -> None:
+    """Gives the accounts their money, fees and status. Orders of others need no money, since they are in the book."""
+    for balance in view.balances:
+        decimals = exchange.assets[balance["asset"]].decimals
+        own = exchange.registry.account(balance["account"]).balance(balance["asset"])
+        own.amount = _units(balance["balance"], decimals)
+        own.credit_limit = _units(balance["credit_limit"], decimals)
+    for account in view.accounts:
+        exchange.keep_account(AccountRecord(account["account"], AccountStatus[account["status"].upper()]))
+        for fees in account["fees"]:
+            settlement = exchange.books[fees["symbol"]].listing.settlement
+            assert settlement is not None, "only instruments with assets have fees"
+            rates = (_units(fees[name], FEE_DECIMALS) for name in ("maker_fee", "taker_fee"))
+            settlement.own_fees[account["account"]] = Fees(*rates)
+
+
+_FOREIGN: Final = {
+    "order_type": OrderType.LIMIT.label,
+    "time_in_force": TimeInForce.GTC.label,
+    "status": OrderStatus.OPEN.label,
+}
+"""What the estimate assumes about orders of other accounts."""
+_NOT_SHOWN: Final = {
+    **dict.fromkeys(("price", "stop_price", "display_quantity", "visible_quantity", "expire_time", "entered")),
+    "post_only": False,
+    "filled_quantity": "0",
+    "notional": "0",
+    "self_trade_prevention": SelfTradePrevention.NONE.label,
+}
+"""The fields of an order that its document may leave out."""
+_WORDS: Final[Mapping[str, Any]] = {
+    "side": Side,
+    "order_type": OrderType,
+    "time_in_force": TimeInForce,
+    "status": OrderStatus,
+    "self_trade_prevention": SelfTradePrevention,
+    "list_type": ListType,
+    **{field.name: type(field.kind.members[0]) for field in TAIL if isinstance(field.kind, Word)},
+}
+_NUMBERS: Final = [field.name for field in TAIL if isinstance(field.kind, Amount)]
+"""They stay as they were entered."""
+
+
+def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = False) -> Order:
+    """The engine's order for a document. With `is_unsized`, it got its quantity from its entry."""
+    listing = exchange.books[json["symbol"]].listing
+    prices, quantities = listing.price_decimals, listing.quantity_decimals
+    decimals = {"price": prices, "stop_price": prices, "notional": prices + quantities}
+    row: dict[str, Any] = {**_NOT_SHOWN, **json}
+    for name, value in row.items():
+        if name in _WORDS:
+            row[name] = _WORDS[name][value.upper()]
+        elif name in _NUMBERS:
+            row[name] = Number(int(value.replace(".", "")), len(value.partition(".")[2]))
+        elif value is not None and (name in decimals or name.endswith("quantity")):
+            row[name] = _units(value, decimals.get(name, quantities))
+    is_iceberg = row["status"] == OrderStatus.OPEN and row["visible_quantity"] is not None
+    row["hidden_quantity"] = row["leaves_quantity"] - row["visible_quantity"] if is_iceberg else 0
+    fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
+    order = order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
+    entered = order.terms()
+    # The exchange has worked these out. The document does not show whether a pegged order was entered with a limit.
+    if "peg" in json or (order.order_type == OrderType.STOP and order.price != NONE):
+        entered.price = NONE
+        order.entered = entered
+    if "proceeds" in json or is_unsized:
+        entered.quantity = NONE
+        order.entered = entered
+    return order
+
+
+def _units(text: str, decimals: int) -> int:
+    return int(Decimal(text).scaleb(decimals))
