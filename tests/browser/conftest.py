@@ -13,7 +13,7 @@ from playwright.async_api import async_playwright, expect
 
 from raftbook.config.cluster import LimitsConfig
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
-from raftbook.vocabulary.types import Number
+from raftbook.vocabulary.types import FeeAsset, Number
 from tests.browser.chromium import NoBrowserError, launch
 from tests.system.system_cluster import SystemCluster
 
@@ -37,9 +37,21 @@ INSTRUMENTS: Final = (
         maker_fee=Number(5, 2),
         taker_fee=Number(1, 1),
     ),
+    AddInstrument(
+        *("LINKED", 2, 3, Number(1, 2), Number(1, 3)),
+        base_asset="COIN",
+        quote_asset="USD",
+        taker_fee=Number(1, 1),
+        fee_asset=FeeAsset.RECEIVED,
+    ),
 )
 ASSETS: Final = (AddAsset("COIN", 8), AddAsset("USD", 6))
-DEPOSITS: Final = (Deposit("owner", "USD", Number(1000, 0), "1"), Deposit("seller", "COIN", Number(50, 0), "2"))
+DEPOSITS: Final = (
+    Deposit("owner", "USD", Number(1000, 0), "1"),
+    Deposit("seller", "COIN", Number(50, 0), "2"),
+    Deposit("bracketed", "USD", Number(1000, 0), "3"),
+    Deposit("supplier", "COIN", Number(1, 0), "4"),
+)
 
 PATIENCE_MS: Final = 60_000
 expect.set_options(timeout=PATIENCE_MS)

@@ -394,6 +394,9 @@ TICKET = {"side": "buy", "type": "limit", "price": "10.05", "stopPrice": "", "qu
         ({"quantity": "0.4"}, {"quantity": "The total must be at least 5.00"}),
         ({"type": "iceberg", "displayQuantity": "2.005"}, {"displayQuantity": "Must be less than the quantity"}),
         ({"type": "iceberg", "displayQuantity": "0.02"}, {"displayQuantity": "Show at least 0.021"}),
+        ({"type": "stop", "trailingPercent": "100"}, {"trailingPercent": "Must be below 100"}),
+        ({"takeProfit": "9"}, {"takeProfit": "Must be above 10.05"}),
+        ({"side": "sell", "stopLoss": "9"}, {"stopLoss": "Must be above 10.05"}),
         ({"type": "stop_limit"}, {"stopPrice": "Enter a number"}),
         ({"timeInForce": "gtd", "expireTime": "2020-01-01T00:00"}, {"expireTime": "Must be in the future"}),
     ],
@@ -419,6 +422,7 @@ async def test_a_good_ticket_becomes_a_command_with_exact_texts(blank: Page):
     )
     assert told == {
         "errors": {},
+        "exits": [],
         "units": {"price": "1005n", "stopPrice": None, "quantity": "2005n"},
         "command": {
             "op": "new", "symbol": "ACME", "side": "buy", "order_type": "limit", "time_in_force": "gtd",

@@ -245,6 +245,35 @@ async def test_every_kind_of_order_is_entered_as_the_exchange_knows_it(pages: Pa
     ]
 
 
+async def test_a_bracket_and_a_trailing_stop_are_entered_and_a_list_is_shown_together(pages: Pages, http, cluster):
+    page = await pages.open("n1", account="bracketed", symbol="LINKED")
+    await page.fill("#ticket-take-profit", "110")
+    await page.fill("#ticket-stop-loss", "95")
+    await page.select_option("#ticket-time-in-force", "gtd")
+    await page.fill("#ticket-expire-time", "2200-01-01T00:00")
+    await enter(page, "buy", "100", "1")
+    await expect(page.locator("#last-report")).to_contain_text("The stop loss starts when it is filled.")
+    await expect(page.locator("#ticket-fee")).to_have_text("0.001 COIN")
+    await expect(page.locator("#ticket-total")).to_have_text("100.00 USD")
+    statuses = page.locator("#order-rows .of-status")
+    await expect(statuses).to_have_text(["Open", "Waiting for entry", "Waiting for entry"])
+
+    sell = {"symbol": "LINKED", "account": "supplier", "side": "sell", "price": "100", "quantity": "1"}
+    (await http.post(f"{cluster.url('n2')}/v1/orders", json=sell)).raise_for_status()
+    await page.locator(".types").get_by_text("Stop", exact=True).click()
+    for name, text in (("take-profit", ""), ("stop-loss", ""), ("trailing-percent", "2.5")):
+        await page.fill(f"#ticket-{name}", text)
+    await expect(statuses).to_have_text(["Open", "Waiting for stop"])
+    await page.click("#submit")
+    await expect(statuses).to_have_text(["Trailing", "Open", "Waiting for stop"])
+    await expect(page.locator("#order-rows .of-price")).to_have_text(["107.50 · trailing 2.5%", "110.00", "stop 95.00"])
+    await expect(page.locator("#order-rows tr[data-list] .of-quantity")).to_have_text(["0.999", "0.999"])
+
+    await page.locator("#order-rows tr[data-follows]").get_by_label("Cancel order").click()
+    await expect(page.locator("#toasts")).to_contain_text("Canceled with its list")
+    await expect(statuses).to_have_text(["Trailing"])
+
+
 async def test_an_instrument_is_chosen_and_its_auction_is_shown(pages: Pages, http, cluster):
     page = await pages.open("n1", account="auctioneer")
     await page.click("#instrument")

@@ -70,7 +70,7 @@ const ladder = new Ladder((picked) => {
   ticket.take(picked);
   startedTabs.show("trade");
 });
-const ticket = new Ticket((command) => commands.enter(command));
+const ticket = new Ticket((command, exits) => commands.enter(command, exits));
 const instrumentOf = (symbol) => instruments.get(symbol);
 const commands = new Commands(stream, () => account, instrumentOf, (kind, title, text) => ticket.report(kind, title, text));
 const ordersView = new OwnOrdersView(

@@ -97,9 +97,10 @@ export function showTime(nanoseconds) {
 }
 
 /** JSON in which a BigInt is an integer, as a time in nanoseconds must be: JSON.stringify knows no BigInt. */
-export function toJson(fields) {
-  const members = Object.entries(fields).filter(([, value]) => value !== undefined);
-  return `{${members
-    .map(([name, value]) => `${JSON.stringify(name)}:${typeof value === "bigint" ? value : JSON.stringify(value)}`)
-    .join(",")}}`;
+export function toJson(value) {
+  if (typeof value === "bigint") return String(value);
+  if (Array.isArray(value)) return `[${value.map(toJson).join(",")}]`;
+  if (value === null || typeof value !== "object") return JSON.stringify(value);
+  const members = Object.entries(value).filter(([, each]) => each !== undefined);
+  return `{${members.map(([name, each]) => `${JSON.stringify(name)}:${toJson(each)}`).join(",")}}`;
 }

@@ -17,6 +17,8 @@ export class Instrument {
     /** The names of its assets, null if its orders need no money. */
     this.baseAsset = document.base_asset ?? null;
     this.quoteAsset = document.quote_asset ?? null;
+    /** Whether a buyer's fee is taken from what it buys. */
+    this.buyerPaysInBase = document.fee_asset === "received";
   }
 
   price(units) {

@@ -22,11 +22,12 @@ export class Commands {
     this.#tell = tell;
   }
 
-  /** A new order. Every copy of it has the same client order id, so the exchange executes it once. */
-  async enter(command) {
-    const order = { ...command, account: this.#account(), client_order_id: `page-${crypto.randomUUID().replaceAll("-", "").slice(0, 24)}` };
+  /** A new order, or with `exits` a list. Every copy of it has the same id, so the exchange executes it once. */
+  async enter(command, exits = []) {
+    const id = `page-${crypto.randomUUID().replaceAll("-", "").slice(0, 24)}`;
+    const named = exits.length === 0 ? { ...command, client_order_id: id } : listOf(command, exits, id);
     this.#tell("wait", "Sending …", `${describe(command)}.`);
-    const answer = await this.#submit(order, this.#tell);
+    const answer = await this.#submit({ ...named, account: this.#account() }, this.#tell);
     if (answer === null) return;
     const { report, node, elapsedMs, sent } = answer;
     if (report.status === "rejected") {
@@ -34,7 +35,7 @@ export class Commands {
     } else {
       const [kind, title, text] = outcomeOf(report, command, this.#instrumentOf(command.symbol));
       const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
-      this.#tell(kind, title, `${text} (${how})`);
+      this.#tell(kind, title, `${text}${exitsText(report)} (${how})`);
     }
   }
 
@@ -45,7 +46,7 @@ export class Commands {
     const { report, sent } = answer;
     // The rejection carries the order as it stands. An earlier copy of this command may have canceled it.
     if (report.status === "accepted" || (sent > 1 && report.order?.status === "canceled")) {
-      toast("plain", "Canceled", describe(order));
+      toast("plain", report.events.length > 1 ? "Canceled with its list" : "Canceled", describe(order));
     } else {
       toast("bad", "Not canceled", reasonOf(report, order));
     }
@@ -102,6 +103,18 @@ export class Commands {
   }
 }
 
+function listOf(command, exits, id) {
+  const { op, symbol, ...entry } = command;
+  return { op: "new_list", symbol, client_list_id: id, list_type: exits.length === 1 ? "oto" : "otoco", orders: [entry, ...exits] };
+}
+
+/** What has become of the exits of a list. Empty for a single order. */
+function exitsText({ orders = [] }) {
+  const words = { inactive: "starts when it is filled", open: "is in the book", untriggered: "is waiting" };
+  const told = (exit) => ` The ${exit.order_type === "stop" ? "stop loss" : "take profit"} ${words[exit.status] ?? `is ${exit.status}`}.`;
+  return orders.slice(1).map(told).join("");
+}
+
 /** Why a cancel or a change of `order` was rejected. */
 function reasonOf(report, { account, order_id: id }) {
   if (report.reason !== "unknown_order") return inWords(report.reason, report.detail);
@@ -111,9 +124,9 @@ function reasonOf(report, { account, order_id: id }) {
 
 /** [kind, title, text] of an accepted order as it stands. */
 function outcomeOf(report, command, instrument) {
-  const { order } = report;
+  const order = report.orders?.[0] ?? report.order;
   const asked = `${describe(command)}.`;
-  const traded = order === null ? null : tradedText(report, instrument);
+  const traded = order === null ? null : tradedText(order, report.events, instrument);
   const ended = report.events.findLast((event) => event.event === "order_canceled" && event.order_id === order?.order_id);
   const why = ended === undefined ? "" : ` ${inWords(ended.reason)}`;
   switch (order?.status) {
@@ -122,7 +135,7 @@ function outcomeOf(report, command, instrument) {
     case "open":
       return traded === null ? ["good", "In the book", asked] : ["good", "Partly filled", `${traded} The rest is in the book.`];
     case "untriggered":
-      return ["good", "Waiting for the stop price", asked];
+      return ["good", order.trailing_since === undefined ? "Waiting for the stop price" : "Trailing", asked];
     case "canceled":
       return traded === null ? ["bad", "Nothing traded", `${asked}${why}`] : ["wait", "Partly filled", `${traded} The rest was canceled.${why}`];
     default:
@@ -131,12 +144,13 @@ function outcomeOf(report, command, instrument) {
 }
 
 /** What an order has traded, and at which price: Bought 3 of 5 ACME at 100.25. Null where it has not traded. */
-function tradedText({ order, events }, instrument) {
+function tradedText(order, events, instrument) {
   const average = instrument.averagePrice(order);
   if (average === null) return null;
   const all = order.filled_quantity === order.quantity;
   const quantity = all ? grouped(order.quantity) : `${grouped(order.filled_quantity)} of ${grouped(order.quantity)}`;
-  const prices = new Set(events.filter((event) => event.event === "trade").map((trade) => trade.price));
+  const trades = events.filter((event) => [event.maker_order_id, event.taker_order_id].includes(order.order_id));
+  const prices = new Set(trades.map((trade) => trade.price));
   const at = prices.size === 1 ? "at" : "at an average price of";
   return `${order.side === "buy" ? "Bought" : "Sold"} ${quantity} ${order.symbol} ${at} ${instrument.showPrice(average)}.`;
 }

@@ -44,6 +44,7 @@ export class Costs {
   constructor(instrument, base, quote, fees) {
     this.base = base;
     this.quote = quote;
+    this.buyerPaysInBase = instrument.buyerPaysInBase;
     this.takerFee = parseUnits(fees.taker_fee, FEE_DECIMALS);
     // A negative fee is paid to the maker. No order needs money for it.
     this.#makerFee = fees.maker_fee.startsWith("-") ? 0n : parseUnits(fees.maker_fee, FEE_DECIMALS);
@@ -63,10 +64,21 @@ export class Costs {
     return { cost, fee: (cost * this.rate(isMarket)) / WHOLE_FEE };
   }
 
+  /** What a buyer pays for price × quantity, in the quote asset. */
+  paid(notional, isMarket) {
+    const { cost, fee } = this.of(notional, isMarket);
+    return this.buyerPaysInBase ? cost : cost + fee;
+  }
+
+  /** The fee on a quantity, in the base asset. */
+  feeInBase(quantity, isMarket) {
+    return (rescaled(quantity, this.#quantityDecimals, this.base.decimals) * this.rate(isMarket)) / WHOLE_FEE;
+  }
+
   /** The largest quantity that `money` pays for at this price, with the fee. */
   buys(money, price, isMarket) {
     const lotCost = rescaled(price * this.#lot, this.#notionalDecimals, this.quote.decimals);
-    const rate = this.rate(isMarket);
+    const rate = this.buyerPaysInBase ? 0n : this.rate(isMarket);
     // The most that may be paid without the fee, so that money pays for the fee too.
     const most = (WHOLE_FEE * (money + 1n) - 1n) / (WHOLE_FEE + rate);
     return (most / lotCost) * this.#lot;

@@ -1,7 +1,7 @@
 // Checks a ticket by the rules of the exchange (engine/SEMANTICS.md), so that most mistakes show while they are typed. The
 // exchange still decides: only it knows all orders.
 
-import { isDecimal, parseUnits } from "../basics/format.js";
+import { formatUnits, isDecimal, parseUnits } from "../basics/format.js";
 
 /** Times in force by order type, the default first. */
 export const TIMES_IN_FORCE = {
@@ -17,6 +17,8 @@ const HAS_STOP_PRICE = new Set(["stop", "stop_limit"]);
 const RESTS = new Set(["gtc", "day", "gtd"]);
 /** An iceberg may show its quantity in at most so many parts. */
 const MOST_TIPS = 100n;
+const PERCENT_DECIMALS = 2;
+const HUNDRED_PERCENT = 10_000n;
 /** Every integer of the engine fits a signed 64-bit field. */
 const MOST_UNITS = 2n ** 63n - 1n;
 
@@ -24,6 +26,7 @@ export function fieldsOf(type) {
   return {
     price: HAS_PRICE.has(type),
     stopPrice: HAS_STOP_PRICE.has(type),
+    trailingPercent: HAS_STOP_PRICE.has(type),
     displayQuantity: type === "iceberg",
   };
 }
@@ -34,14 +37,18 @@ export function mayPostOnly(type, timeInForce) {
 
 /**
  * Checks `ticket`, texts as they were typed: {side, type, price, stopPrice, quantity, displayQuantity, timeInForce,
- * postOnly, expireTime}. Returns {errors, command, units}: errors by field; the fields of the command `new`, null with errors;
- * {price, stopPrice, quantity}, each null where it is missing or wrong.
+ * postOnly, expireTime}, and perhaps {trailingPercent, takeProfit, stopLoss}. Returns {errors, command, exits, units}: errors by
+ * field; the fields of the command `new`, null with errors; the orders that start when it is filled; {price, stopPrice, quantity},
+ * each null where it is missing or wrong.
  */
 export function checkTicket(ticket, instrument, now) {
   const errors = {};
   const has = fieldsOf(ticket.type);
   const price = has.price ? checkPrice(ticket.price, instrument, "price", errors) : null;
-  const stopPrice = has.stopPrice ? checkPrice(ticket.stopPrice, instrument, "stopPrice", errors) : null;
+  const trails = has.trailingPercent && isGiven(ticket.trailingPercent);
+  const trailing = trails ? checkTrailing(ticket.trailingPercent, errors) : null;
+  const hasStopPrice = has.stopPrice && (!trails || isGiven(ticket.stopPrice));
+  const stopPrice = hasStopPrice ? checkPrice(ticket.stopPrice, instrument, "stopPrice", errors) : null;
   const quantity = checkQuantity(ticket.quantity, instrument, "quantity", errors);
   if (quantity !== null) checkLimits(quantity, instrument, errors);
   const display = has.displayQuantity
@@ -56,10 +63,8 @@ export function checkTicket(ticket, instrument, now) {
   if (price !== null && quantity !== null && instrument.maxNotional !== null && price * quantity > instrument.maxNotional) {
     errors.quantity ??= `The total must be at most ${instrument.showNotional(instrument.maxNotional)}`;
   }
-  if (ticket.type === "stop" && ticket.side === "buy" && instrument.baseAsset !== null) {
-    errors.stopPrice ??= "Nobody knows yet what this will cost. Choose Stop limit";
-  }
-  if (Object.keys(errors).length > 0) return { errors, command: null, units };
+  const exits = checkExits(ticket, price ?? (trails ? null : stopPrice), instrument, errors);
+  if (Object.keys(errors).length > 0) return { errors, command: null, exits, units };
   const command = {
     op: "new",
     symbol: instrument.symbol,
@@ -70,10 +75,42 @@ export function checkTicket(ticket, instrument, now) {
   };
   if (price !== null) command.price = instrument.price(price);
   if (stopPrice !== null) command.stop_price = instrument.price(stopPrice);
+  if (trailing !== null) command.trailing_percent = formatUnits(trailing, PERCENT_DECIMALS);
   if (display !== null) command.display_quantity = instrument.quantity(display);
   if (expireTime !== null) command.expire_time = expireTime;
   if (ticket.postOnly && mayPostOnly(ticket.type, ticket.timeInForce)) command.post_only = true;
-  return { errors, command, units };
+  return { errors, command, exits, units };
+}
+
+export function isGiven(text = "") {
+  return text.trim() !== "";
+}
+
+function checkTrailing(text, errors) {
+  const units = checkNumber(text, PERCENT_DECIMALS, "trailingPercent", errors);
+  if (units === null || units < HUNDRED_PERCENT) return units;
+  errors.trailingPercent = "Must be below 100";
+  return null;
+}
+
+/** The take-profit and the stop-loss, as far as they are given. `entryPrice` is null if it is not known. */
+function checkExits(ticket, entryPrice, instrument, errors) {
+  const [takeProfit, stopLoss] = ["takeProfit", "stopLoss"].map((name) =>
+    isGiven(ticket[name]) ? checkPrice(ticket[name], instrument, name, errors) : null,
+  );
+  const buys = ticket.side === "buy";
+  // On the wrong side, an exit would run as soon as it starts.
+  const checkSide = (name, price, other, mustBeAbove) => {
+    if (price === null || other === null || (mustBeAbove ? price > other : price < other)) return;
+    errors[name] = `Must be ${mustBeAbove ? "above" : "below"} ${instrument.showPrice(other)}`;
+  };
+  checkSide("takeProfit", takeProfit, entryPrice ?? stopLoss, buys);
+  checkSide("stopLoss", stopLoss, entryPrice, !buys);
+  const side = buys ? "sell" : "buy";
+  const exits = [];
+  if (takeProfit !== null) exits.push({ side, price: instrument.price(takeProfit) });
+  if (stopLoss !== null) exits.push({ side, order_type: "stop", stop_price: instrument.price(stopLoss) });
+  return exits;
 }
 
 /** The price in units, or null with an error that says what to write. */

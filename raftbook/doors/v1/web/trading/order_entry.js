@@ -4,11 +4,12 @@ import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, element, everyFrame, setText } from "../basics/dom.js";
 import { formatUnits, grouped, parseUnits } from "../basics/format.js";
 import { shorter, showAmount } from "./funds.js";
-import { checkTicket, fieldsOf, mayPostOnly, TIMES_IN_FORCE } from "./order_check.js";
+import { checkTicket, fieldsOf, isGiven, mayPostOnly, TIMES_IN_FORCE } from "./order_check.js";
 import { boughtFor, estimate } from "./order_estimate.js";
 import { TIME_IN_FORCE_WORDS } from "../basics/reasons.js";
 
 const NUMBERS = ["price", "stopPrice", "quantity", "displayQuantity"];
+const OPTIONAL = ["trailingPercent", "takeProfit", "stopLoss"];
 
 export class Ticket {
   #form = byId("ticket");
@@ -25,7 +26,7 @@ export class Ticket {
   #isReadOnly = false;
   #onSubmit;
 
-  /** `onSubmit(command)`: the fields of a command `new`, but for the account and the client order id. */
+  /** `onSubmit(command, exits)`: the fields of a command `new`, but for the account and the client order id, and its exits. */
   constructor(onSubmit) {
     this.#onSubmit = onSubmit;
     this.renderMarket = everyFrame(() => this.#renderMarket());
@@ -49,7 +50,7 @@ export class Ticket {
 
   show(instrument, book) {
     if (instrument.symbol !== this.#instrument?.symbol) {
-      for (const name of NUMBERS) this.#form.elements[name].value = "";
+      for (const name of [...NUMBERS, ...OPTIONAL]) this.#form.elements[name].value = "";
       this.#touched.clear();
       this.#spend = null;
     }
@@ -106,6 +107,7 @@ export class Ticket {
     const node = byId("last-report");
     node.dataset.kind = kind;
     node.replaceChildren(element("b", {}, title), " ", text);
+    node.scrollIntoView({ block: "nearest" }); // A long ticket may not fit its panel.
   }
 
   render() {
@@ -116,19 +118,19 @@ export class Ticket {
     this.#fieldOf("expireTime").hidden = timeInForce !== "gtd";
     this.#fieldOf("postOnly").hidden = !mayPostOnly(type, timeInForce);
     const { errors } = this.#check();
-    for (const name of [...NUMBERS, "expireTime"]) this.#showError(name, this.#touched.has(name) ? errors[name] : undefined);
+    for (const name of [...NUMBERS, ...OPTIONAL, "expireTime"]) this.#showError(name, this.#touched.has(name) ? errors[name] : undefined);
     this.#renderMarket();
   }
 
   /** What depends on the market as well: the best price, the total, the warning, and whether orders are accepted. */
   #renderMarket() {
     if (this.#book === null) return;
-    const { side, type } = this.#read();
+    const { side, type, trailingPercent } = this.#read();
     const best = (side === "buy" ? this.#book.asks : this.#book.bids).best;
     setText(byId("ticket-best-label"), side === "buy" ? "Best ask" : "Best bid");
     setText(byId("ticket-best"), best === null ? "–" : this.#instrument.showPrice(best));
     const { units } = this.#check();
-    const { notional, isEstimate, warning } = estimate({ side, type, ...units }, this.#instrument, this.#book);
+    const { notional, isEstimate, warning } = estimate({ side, type, trails: isGiven(trailingPercent), ...units }, this.#instrument, this.#book);
     setText(byId("ticket-total-label"), isEstimate ? "Estimated total" : "Total");
     setText(byId("ticket-total"), notional === null ? "–" : `${isEstimate ? "≈ " : ""}${this.#instrument.showNotional(notional)}`);
     const lacking = this.#renderFunds(notional, units.quantity, isEstimate ? "≈ " : "");
@@ -151,8 +153,10 @@ export class Ticket {
     setText(byId("ticket-free"), `of ${showAmount(free, buys ? quote : base)}`);
     setText(byId("ticket-fee-label"), `Fee${isMarket ? "" : ", at most"} (${percent(this.#costs.rate(isMarket))})`);
     const { cost, fee } = this.#costs.of(notional ?? 0n, isMarket);
-    const total = this.#spend ?? (buys ? cost + fee : cost - fee);
-    setText(byId("ticket-fee"), notional === null ? "–" : about + showAmount(fee, quote));
+    const total = this.#spend ?? (buys ? this.#costs.paid(notional ?? 0n, isMarket) : cost - fee);
+    const isInBase = buys && this.#costs.buyerPaysInBase;
+    const feeText = isInBase ? showAmount(this.#costs.feeInBase(quantity ?? 0n, isMarket), base) : showAmount(fee, quote);
+    setText(byId("ticket-fee"), notional === null ? "–" : about + feeText);
     if (notional !== null) setText(byId("ticket-total"), (this.#spend === null ? about : "") + showAmount(total, quote));
     const isLacking = buys ? notional !== null && total > free : quantity !== null && quantity > this.#costs.sells(free);
     if (document.activeElement !== this.#form.elements.share) this.#showShare(notional, quantity, free);
@@ -162,8 +166,7 @@ export class Ticket {
   /** Puts the slider where the typed quantity is. */
   #showShare(notional, quantity, free) {
     const buys = this.#form.elements.side.value === "buy";
-    const { cost, fee } = this.#costs.of(notional ?? 0n, false);
-    const [used, all] = buys ? [cost + fee, free] : [quantity ?? 0n, this.#costs.sells(free)];
+    const [used, all] = buys ? [this.#costs.paid(notional ?? 0n, false), free] : [quantity ?? 0n, this.#costs.sells(free)];
     const share = all === 0n ? 0n : (used * 100n) / all;
     this.#form.elements.share.value = String(share > 100n ? 100n : share);
     setText(byId("share-text"), `${this.#form.elements.share.value}%`);
@@ -218,6 +221,7 @@ export class Ticket {
       timeInForce: timeInForce.value,
       postOnly: postOnly.checked,
       expireTime: expireTime.value,
+      ...Object.fromEntries(OPTIONAL.map((name) => [name, this.#form.elements[name].value])),
     };
   }
 
@@ -285,7 +289,7 @@ export class Ticket {
 
   #submit() {
     if (this.#instrument === null || byId("submit").disabled) return;
-    const { errors, command } = this.#check();
+    const { errors, command, exits } = this.#check();
     if (command === null) {
       for (const name of Object.keys(errors)) this.#touched.add(name);
       this.render();
@@ -299,7 +303,7 @@ export class Ticket {
       delete command.quantity;
       command.spend = formatUnits(this.#spend, this.#costs.quote.decimals);
     }
-    this.#onSubmit(command);
+    this.#onSubmit(command, exits);
   }
 }
 
@@ -309,9 +313,10 @@ function percent(fee) {
 }
 
 /** An order in one line: Buy 5 ACME at 100.25. */
-export function describe({ side, quantity, spend, symbol, price, stop_price: stopPrice, order_type: type }) {
+export function describe({ side, quantity, spend, symbol, price, stop_price: stopPrice, trailing_percent: trailing, order_type: type }) {
   if (spend !== undefined) return `Buy ${symbol} for ${shorter(grouped(spend))} at market`;
   const stop = stopPrice === undefined ? "" : `, stop ${grouped(stopPrice)}`;
+  const trail = trailing === undefined ? "" : `, trailing ${Number(trailing)}%`;
   const at = price === undefined ? (type === "market" ? " at market" : "") : ` at ${grouped(price)}`;
-  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(quantity)} ${symbol}${at}${stop}`;
+  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(quantity)} ${symbol}${at}${stop}${trail}`;
 }

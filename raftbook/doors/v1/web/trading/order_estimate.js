@@ -6,8 +6,8 @@ import { formatUnits } from "../basics/format.js";
 const FAR_PERCENT = 2n;
 
 /**
- * `order` has {side, type, price, stopPrice, quantity}: units, null where nothing valid was typed. Returns {notional, isEstimate,
- * warning}; notional and warning are null where there is nothing to tell.
+ * `order` has {side, type, price, stopPrice, quantity}: units, null where nothing valid was typed. A stop may have `trails`.
+ * Returns {notional, isEstimate, warning}; notional and warning are null where there is nothing to tell.
  */
 export function estimate(order, instrument, book) {
   const { type, price, stopPrice, quantity } = order;
@@ -28,8 +28,7 @@ export function boughtFor(money, costs, book) {
     const there = book.asks.quantities.get(price);
     const affordable = costs.buys(left, price, true);
     if (affordable < there) return bought + affordable;
-    const { cost, fee } = costs.of(price * there, true);
-    left -= cost + fee;
+    left -= costs.paid(price * there, true);
     bought += there;
   }
   return bought;
@@ -72,11 +71,11 @@ function priceWarning({ side, type, price, stopPrice }, instrument, book) {
   return `This price is ${distance(price, reference)} ${price > reference ? "above" : "below"} ${name}, ${instrument.showPrice(reference)}.`;
 }
 
-function stopWarning({ side, stopPrice }, instrument, { lastPrice }) {
+function stopWarning({ side, stopPrice, trails }, instrument, { lastPrice }) {
   if (stopPrice === null || lastPrice === null) return null;
   const triggers = side === "buy" ? lastPrice >= stopPrice : lastPrice <= stopPrice;
   if (!triggers) return null;
-  return `The last price, ${instrument.showPrice(lastPrice)}, has already reached this stop price: the order is triggered at once.`;
+  return `The last price, ${instrument.showPrice(lastPrice)}, has already reached this stop price: the order ${trails ? "starts to trail" : "is triggered"} at once.`;
 }
 
 function oppositeOf(side, book) {

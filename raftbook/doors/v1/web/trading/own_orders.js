@@ -1,6 +1,6 @@
 // The open orders and fills of one account, kept up to date from the channel `orders`.
 
-const OPEN = new Set(["open", "untriggered"]);
+const OPEN = new Set(["open", "untriggered", "inactive"]);
 const FILLS_KEPT = 500;
 
 export class OwnOrders {
@@ -64,7 +64,8 @@ export class OwnOrders {
     else if (event.order_id !== undefined && event.event?.startsWith("order_") && event.event !== "order_rejected") {
       const before = this.orders.get(event.order_id);
       if (OPEN.has(event.status)) {
-        const enteredAt = event.event === "order_accepted" ? event.log_index : before?.enteredAt;
+        const enteredAt = event.event === "order_accepted" && event.status !== "inactive" ? event.log_index : before?.enteredAt;
+        delete before?.trailing_since; // A change can make a stop start anew.
         this.orders.set(event.order_id, { ...before, ...event, enteredAt });
       } else {
         this.orders.delete(event.order_id);

@@ -33,13 +33,14 @@ export class OwnOrdersView {
 
   #render() {
     if (this.#orders === null) return;
-    const orders = [...this.#orders.orders.values()].sort((one, other) => other.order_id - one.order_id).slice(0, MOST_ROWS);
+    const orders = [...this.#orders.orders.values()].sort(latestFirst).slice(0, MOST_ROWS);
     const shown = new Set(orders.map((order) => order.order_id));
     for (const [id, row] of this.#rows) if (!shown.has(id)) (row.remove(), this.#rows.delete(id));
     orders.forEach((order, index) => {
       let row = this.#rows.get(order.order_id);
       if (row === undefined) this.#rows.set(order.order_id, (row = this.#makeRow(order)));
       this.#fill(row, order);
+      row.toggleAttribute("data-follows", order.list_id !== undefined && order.list_id === orders[index - 1]?.list_id);
       if (this.#body.children[index] !== row) this.#body.insertBefore(row, this.#body.children[index] ?? null);
     });
     setText(byId("open-count"), String(this.#orders.orders.size));
@@ -51,7 +52,7 @@ export class OwnOrdersView {
   }
 
   #makeRow(order) {
-    const row = element("tr", { "data-order": order.order_id });
+    const row = element("tr", { "data-order": order.order_id, "data-list": order.list_id });
     row.parts = {};
     for (const [name, className] of [
       ["symbol", "of-symbol"],
@@ -79,7 +80,8 @@ export class OwnOrdersView {
     const order = () => this.#orders.orders.get(id);
     const edit = element("button", { type: "button", title: "Change price or quantity", "aria-label": `Change order ${id}` }, icon("edit"));
     edit.addEventListener("click", () => this.#edit(row, order()));
-    const cancel = element("button", { type: "button", class: "cancel", title: "Cancel", "aria-label": `Cancel order ${id}` }, icon("close"));
+    const title = row.dataset.list === undefined ? "Cancel" : "Cancel it and the other orders of its list";
+    const cancel = element("button", { type: "button", class: "cancel", title, "aria-label": `Cancel order ${id}` }, icon("close"));
     cancel.addEventListener("click", async () => {
       cancel.disabled = true;
       await this.#actions.cancel(order());
@@ -97,7 +99,8 @@ export class OwnOrdersView {
     setText(parts.type, order.display_quantity === undefined ? (TYPE_WORDS[order.order_type] ?? order.order_type) : "Iceberg");
     if (!row.editing) {
       const stop = order.stop_price === undefined ? "" : `stop ${grouped(order.stop_price)}`;
-      setText(parts.price, [order.price === undefined ? "" : grouped(order.price), stop].filter(Boolean).join(" · ") || "Market");
+      const trailing = order.trailing_percent === undefined ? "" : `trailing ${order.trailing_percent}%`;
+      setText(parts.price, [order.price === undefined ? "" : grouped(order.price), stop, trailing].filter(Boolean).join(" · ") || "Market");
       setText(parts.quantity, grouped(order.quantity));
     }
     setText(row.filledText, grouped(order.filled_quantity));
@@ -105,14 +108,15 @@ export class OwnOrdersView {
     if (row.share !== share) row.bar.style.setProperty("--share", (row.share = share));
     setText(parts.force, order.post_only ? `${order.time_in_force.toUpperCase()} · post only` : order.time_in_force.toUpperCase());
     parts.force.title = TIME_IN_FORCE_WORDS[order.time_in_force] ?? "";
-    setText(parts.status, order.status === "untriggered" ? "Waiting for stop" : "Open");
+    setText(parts.status, statusOf(order));
   }
 
   /** Turns price and quantity into fields. Enter saves, Escape discards. */
   #edit(row, order) {
     row.editing = true;
     const field = (label, value) => element("input", { value, inputmode: "decimal", "aria-label": `${label} of order ${order.order_id}` });
-    const price = order.price === undefined ? null : field("Price", order.price);
+    // The exchange sets the price of a stop that buys.
+    const price = order.price === undefined || order.order_type === "stop" ? null : field("Price", order.price);
     const quantity = field("Quantity", order.quantity);
     if (price !== null) row.parts.price.replaceChildren(price);
     row.parts.quantity.replaceChildren(quantity);
@@ -209,4 +213,14 @@ export class OwnOrdersView {
       });
     }
   }
+}
+
+/** The orders of a list stay together, in their own sequence. */
+function latestFirst(one, other) {
+  return (other.list_id ?? other.order_id) - (one.list_id ?? one.order_id) || one.order_id - other.order_id;
+}
+
+function statusOf({ status, trailing_since: trailingSince }) {
+  if (status === "untriggered") return trailingSince === undefined ? "Waiting for stop" : "Trailing";
+  return status === "inactive" ? "Waiting for entry" : "Open";
 }
