@@ -105,6 +105,7 @@ nav:
   - Use:
       - order-semantics.md
       - money.md
+      - linked-orders.md
       - history.md
       - python-client.md
       - page.md
