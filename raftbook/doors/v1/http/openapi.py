@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, reduce
 from http import HTTPStatus
+from itertools import combinations
 from operator import or_
 from typing import Any, Final
 
@@ -44,20 +45,23 @@ Feeds and order entry over WebSocket are at `/v1/stream`.
 """
 
 _ORDER_IDS: Final = frozenset({"order_id", "client_order_id"})
+_SIZES: Final = ("quantity", "spend", "proceeds")
 _EITHER: Final = {
     "CancelOrderForm": ("client_order_id", "order_id"),
     "ReplaceOrderForm": ("client_order_id", "order_id"),
-    "NewOrderForm": ("quantity", "spend", "proceeds"),
+    "NewOrderForm": _SIZES,
 }
 """A command has exactly one of these fields."""
 
 _APART: Final = tuple(row.op for row in TABLE if (row.level > 1 and row.kind is not NewList) or row.kind is RaiseLevel)
 """Commands that the schema of several commands leaves out."""
 
-_ONE_END: Final = {
-    "required": ["not_after", "valid_for_s"],
-    "properties": {name: {"not": {"type": "null"}} for name in ("not_after", "valid_for_s")},
-}
+
+def _having(*fields: str) -> Json:
+    return {"required": list(fields), "properties": {field: {"not": {"type": "null"}} for field in fields}}
+
+
+_ONE_END: Final = _having("not_after", "valid_for_s")
 """No command has both of these fields, which are two ways to say when it ends."""
 
 _KEY_HEADERS: Final = (KEY_HEADER, TIMESTAMP_HEADER, NONCE_HEADER, SIGNATURE_HEADER)
@@ -138,9 +142,14 @@ class _Schemas:
         self.problem = schemas[1]
         self._of_kind = list(zip(kinds, schemas[2:], strict=True))
         for name, fields in _EITHER.items():
-            self.components[name]["oneOf"] = [
-                {"required": [field], "properties": {field: {"not": {"type": "null"}}}} for field in fields
-            ]
+            self.components[name]["oneOf"] = [*map(_having, fields)]
+        # An order of a list has at most one size. Only an exit may have none.
+        sized = {"anyOf": [*map(_having, _SIZES)]}
+        self.components["ListOrderForm"]["not"] = {"anyOf": [_having(*two) for two in combinations(_SIZES, 2)]}
+        self.components["NewListForm"]["anyOf"] = [
+            {"properties": {"orders": {"items": sized}}},
+            {"properties": {"orders": {"prefixItems": [sized]}, "list_type": {"enum": ["oto", "otoco"]}}},
+        ]
         for form in FORMS.values():
             self.components[form.__name__]["not"] = _ONE_END
         for component in self.components.values():

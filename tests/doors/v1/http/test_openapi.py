@@ -7,6 +7,8 @@ import json
 import re
 import subprocess
 import sys
+from contextlib import nullcontext
+from itertools import product
 
 import pytest
 
@@ -22,6 +24,7 @@ from raftbook.vocabulary.types import EventKind, Reason
 from tests.fuzzing.__main__ import PROJECT_FOLDER
 from tests.support.memory_node import MemoryNode
 from tests.support.openapi_check import OpenApiCheck
+from tests.support.sample_orders import bracket
 
 FILES_AND_STREAM = {"/", "/assets/{name:path}", "/v1/stream", "/docs", "/docs/{name:path}"}
 """What is no operation: the pages, and the WebSocket."""
@@ -114,6 +117,7 @@ COMMANDS = [
     {"op": "set_credit", "account": "alice", "asset": "USD", "credit_limit": "500"},
     {"op": "set_account_status", "account": "alice", "status": "blocked"},
     {"op": "cancel_after", "timeout_s": 60},
+    {"op": "new_list", **bracket()},
 ]
 DECIMALS = [
     *("0", "0.0", "00", "1.", ".5", "-1", "-0", "+1", "5", "05", "0.01", "100.25", "0.000017", "1_000", "0x10", "NaN"),
@@ -199,6 +203,17 @@ async def test_a_field_may_be_what_its_schema_allows_and_nothing_else(document, 
                 if not fits:
                     differing.append(f"{name}: {value!r} is taken, and does not fit")
     assert not differing, "\n".join(differing)
+
+
+async def test_the_schema_of_a_list_says_which_orders_need_a_size(document):
+    check, form = OpenApiCheck(document), {"$ref": "#/components/schemas/NewListForm"}
+    sizes = [{}, {"quantity": "1"}, {"spend": "1"}, {"quantity": "1", "proceeds": "1"}]
+    for list_type, first, second in product(("oco", "oto"), sizes, sizes):
+        orders = [{"side": "buy", **first}, {"side": "buy", **second}]
+        command = {"op": "new_list", **bracket(list_type=list_type, orders=orders)}
+        fits = check.fault_of_document(form, command) is None
+        with nullcontext() if fits else pytest.raises(InvalidCommandError):
+            command_from_json(json.dumps(command))
 
 
 async def test_the_reference_page_is_whole_and_takes_nothing_from_elsewhere(http):
