@@ -25,6 +25,8 @@ from raftbook.engine import (
     Command,
     EventKind,
     Exchange,
+    ListType,
+    NewList,
     NewOrder,
     Number,
     OrderType,
@@ -300,6 +302,44 @@ def trades_beside_waiting_stops(size: int = 100_000) -> Flat:
     return Attack([limit(0, SELL, FAR, FEW), *stops], each(takers), {"trade": FEW, "order_triggered": 0})
 
 
+def _trailing(number: int, side: Side) -> NewOrder:
+    """It trails by 10 to 90 percent."""
+    return market(number, side, 1, order_type=OrderType.STOP, trailing_percent=Number(1_000 + number % 8_000, 2))
+
+
+def _trade(number: int, price: int) -> list[NewOrder]:
+    return [limit(FAR + 2 * number, SELL, price), market(FAR + 2 * number + 1, BUY, 1)]
+
+
+def trades_beside_trailing_stops(size: int = 100_000) -> Flat:
+    """A few trades each set a new best price for half of as many trailing stops, and trigger none"""
+    stops = [_trailing(number, SELL if number % 2 else BUY) for number in range(size)]
+    trades = [_trade(number, FAR + (number if number % 2 else -number)) for number in range(1, 1 + FEW)]
+    return Attack([RaiseLevel(4), *_trade(0, FAR), *stops], trades, {"trade": FEW, "order_triggered": 0})
+
+
+def trades_pass_many_best_prices(size: int = 10_000) -> Growing:
+    """As many trailing stops each have their own best price, and rising trades pass one after the other"""
+    falling = [order for at in range(size) for order in [*_trade(at, FAR - at), _trailing(at, SELL)]]
+    rising = [_trade(size + number, FAR - size + 2 + number) for number in range(size)]
+    return Attack([RaiseLevel(4), *falling], rising, {"trade": size, "order_triggered": 0})
+
+
+def trailing_stops_are_triggered(size: int = 10_000) -> Growing:
+    """One trade triggers as many trailing stops. Nobody is left to trade with them"""
+    stops = [_trailing(number, SELL) for number in range(size)]
+    return Attack(
+        [RaiseLevel(4), *_trade(0, FAR), *stops], [_trade(1, 1)], {"order_triggered": size, "order_canceled": size}
+    )
+
+
+def exits_in_a_cascade(size: int = 10_000) -> Growing:
+    """As many lists, and the exit of each fills the entry of the next"""
+    pairs = [(limit(2 * at, SELL, 100 + at), market(2 * at + 1, BUY, 1, "maker")) for at in range(size)]
+    lists = [NewList(SYMBOL, "maker", "list", ListType.OTO, orders) for orders in pairs]
+    return Attack([RaiseLevel(4), *lists], [[market(FAR, BUY, 1)]], {"order_activated": size, "trade": size})
+
+
 def account_cancels_everything(size: int = 100_000) -> Growing:
     """One `cancel_all` of an account with as many orders, each at its own price"""
     return Attack(ladder(size), [[CancelAll("maker")]], {"order_canceled": size})
@@ -442,6 +482,13 @@ def one_id_refused_with_much_content(size: int = 50_000) -> Growing:
     """As many refusals under one client order id, until an order with this id is accepted"""
     blow = [*(refused(0)._replace(price=Number(1 + number, 0)) for number in range(size)), limit(0, SELL, 100)]
     return Attack([], each(blow), {"order_rejected": size, "order_accepted": 1}, closed_orders_kept=size)
+
+
+def one_id_goes_through_generations(size: int = 10_000) -> Flat:
+    """A few orders use a client order id again, under which as many later generations were refused"""
+    before = [refused(0)._replace(generation=FAR + number) for number in range(size)]
+    again = (market(0, BUY, 1, "maker", generation=1 + number) for number in range(FEW))
+    return Attack([RaiseLevel(4), *before], each(again), {"order_accepted": FEW}, closed_orders_kept=size)
 
 
 def _returning(kind: str) -> dict[Callable[[int], Attack], int]:

@@ -41,6 +41,7 @@ from raftbook.vocabulary.commands import (
     Deposit,
     Entry,
     Malformed,
+    NewList,
     NewOrder,
     PromoteNode,
     RaiseLevel,
@@ -91,6 +92,7 @@ from raftbook.vocabulary.types import (
     MOST_ACCOUNTS_OF_KEY,
     AccountStatus,
     EventKind,
+    FeeAsset,
     Number,
     OrderStatus,
     OrderType,
@@ -461,7 +463,7 @@ MALFORMED = {
     "a huge declared array": b"\x9b\x7f\xff\xff\xff\xff\xff\xff\xff\x01",
     "a huge declared text": b"\x83\x01\x07\x7b\xff\xff\xff\xff\xff\xff\xff\xff",
     "deep nesting": b"\x81" * 500 + b"\x01",
-    "more than any command": b"\x83\x01\x07\x59\x02\x00" + bytes(512),
+    "more than any command": b"\x83\x01\x07\x59\x04\x00" + bytes(1024),
     "undefined": b"\x83\x01\x07\xf7",
     "a simple value": b"\x83\x01\x07\xf8\x20",
     "a break out of place": b"\xff",
@@ -778,7 +780,7 @@ events = st.one_of(
             *(kinds, symbols, *[positive_integers] * 7, identifiers, identifiers),
             *(positive_integers, identifiers, identifiers, sides, st.booleans()),
         ),
-        st.just(()) | st.tuples(any_numbers, numbers),
+        st.just(()) | st.tuples(any_numbers, numbers) | st.tuples(numbers, numbers, symbols, symbols),
     ),
     st.builds(
         Rejection,
@@ -812,6 +814,7 @@ events = st.one_of(
             *[st.none() | st.integers(-10, 10)] * 2,
             st.none() | identifiers,
             st.none() | positive_integers,
+            st.none() | st.just(FeeAsset.RECEIVED),
         ),
         st.sampled_from(TradingStatus),
         st.none() | st.sampled_from(Reason),
@@ -878,19 +881,19 @@ COMMAND_TYPES = {Malformed: 0, NewOrder: 1, CancelOrder: 2, CancelAll: 3, Replac
 COMMAND_TYPES |= {SetStatus: 6, Tick: 7, Uncross: 8, CreateKey: 9, RevokeKey: 10}
 COMMAND_TYPES |= {RaiseLevel: 11, AddNode: 12, PromoteNode: 13, RemoveNode: 14}
 COMMAND_TYPES |= {AddAsset: 15, Deposit: 16, Withdraw: 17, Transfer: 18, SetFees: 19, SetCredit: 20}
-COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22}
+COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22, NewList: 23}
 
 
 def as_it_stands(event):
     """The naive form of an event: its fields, with the number of the command's type where it repeats one.
 
-    Fields about money are there only if one of them is set.
+    Fields that came later are there only if one of them is set.
     """
     fields = list(astuple(event))
     if isinstance(event, Rejection):
-        fields[5] = [COMMAND_TYPES[type(event.command)], *without_money(event.command)]
-    if isinstance(event, Trade) and event.taker_fee is None:
-        fields = fields[:16]
+        fields[5] = [COMMAND_TYPES[type(event.command)], *without_later_fields(event.command)]
+    if isinstance(event, Trade) and event.taker_fee_asset is None:
+        fields = fields[: 16 if event.taker_fee is None else 18]
     if isinstance(event, InstrumentEvent):
         fields[5] = event.instrument[
             : max(place for place, value in enumerate(event.instrument, 1) if value is not None)
@@ -898,9 +901,14 @@ def as_it_stands(event):
     return plain(fields)
 
 
-def without_money(command):
-    before = {NewOrder: 14, AddInstrument: 13}.get(type(command), len(command))
-    return command if any(field is not None for field in command[before:]) else command[:before]
+def without_later_fields(command):
+    if isinstance(command, NewList):
+        return command._replace(orders=[shortened(order, (10, *range(14, 24))) for order in command.orders])
+    return shortened(command, {NewOrder: range(14, 24), AddInstrument: (13, 19, 20)}.get(type(command), [len(command)]))
+
+
+def shortened(fields, lengths):
+    return next(fields[:length] for length in lengths if all(field is None for field in fields[length:]))
 
 
 def plain(value):

@@ -88,6 +88,8 @@ from raftbook.vocabulary.types import (
     REACHABLE_ADDRESS_PATTERN,
     AccountStatus,
     EventKind,
+    FeeAsset,
+    ListType,
     Number,
     OrderStatus,
     OrderType,
@@ -561,7 +563,7 @@ def test_a_quantity_that_is_no_number_above_zero_is_refused(text, problem):
         (
             '{"op":"uncros","symbol":"A"}',
             "op",
-            "op: .*expected one of new, cancel, .*, cancel_after$",
+            "op: .*expected one of new, cancel, .*, new_list$",
         ),
         ('{"op":"new","symbol":"A","quantity":' + "[" * 16_000, None, "nested too deeply"),
         ("[" * 10_000_000, None, "at most 16384 bytes"),
@@ -854,7 +856,8 @@ def test_what_the_book_shows_of_an_order_is_told_of_an_iceberg_only():
 
 
 def test_every_field_of_an_order_is_told():
-    told = order_to_json(replace(STOP_LIMIT, post_only=True, **a_whole_tail()), INSTRUMENTS)
+    set_by_engine = {"list_id": 1, "client_list_id": "l", "list_type": ListType.OCO, "trailing_since": 0}
+    told = order_to_json(replace(STOP_LIMIT, post_only=True, **set_by_engine, **a_whole_tail()), INSTRUMENTS)
     assert set(told) - {"average_price"} == set(OrderState.__struct_fields__)
 
 
@@ -1257,7 +1260,10 @@ def test_an_instrument_as_json_tells_its_assets_and_fees():
     limits = (None,) * 6
     backed = Instrument("ACME", 2, 1, 5, 10, *limits, SelfTradePrevention.NONE, "ACME", "USD", -500, 0, "venue", 50_000)
     told = instrument_to_json(backed, TradingStatus.TRADING)
-    assert [told[name] for name in Instrument._fields[12:]] == ["ACME", "USD", "-0.0500", "0.0000", "venue", "50.000"]
+    of_money = [told.get(name) for name in Instrument._fields[12:]]
+    assert of_money == ["ACME", "USD", "-0.0500", "0.0000", "venue", "50.000", None]
+    received = backed._replace(fee_asset=FeeAsset.RECEIVED)
+    assert instrument_to_json(received, TradingStatus.TRADING)["fee_asset"] == "received"
 
 
 def test_a_balance_as_json():

@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from raftbook.engine import Entry, EventKind, Exchange, KeyRecord, OrderState, Rejection, Run, Side
 from raftbook.json_format import report_text
 from raftbook.json_format.report_text import event_text, order_text
-from raftbook.vocabulary.commands import CancelOrder, Malformed
+from raftbook.vocabulary.commands import CancelOrder, Malformed, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_event, encode_plain
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument
 from raftbook.vocabulary.types import (
     Number,
     OrderStatus,
@@ -29,16 +29,18 @@ from raftbook.vocabulary.types import (
 )
 from tests.engine.dense_flow import DenseFlow
 from tests.engine.exchanges import exchange_with, limit
+from tests.engine.list_flow import ListFlow, ListMoneyFlow
 
 LIVES = 6
 COMMANDS = 400
 
 
 def executions_of(seed):
-    numbers = Random(seed)
-    flow, exchange = DenseFlow(numbers), Exchange()
+    """Every third life has lists and money."""
+    numbers, has_lists = Random(seed), seed % 3 == 2
+    flow, exchange = (ListFlow if has_lists else DenseFlow)(numbers), Exchange()
     now, sequence = flow.first_moment, 1
-    commands = flow.instruments()
+    commands = ListMoneyFlow(numbers, 0, 1).begin(flow.instruments()) if has_lists else flow.instruments()
     while sequence <= COMMANDS:
         entry = Entry(now, (Run("n1.1", sequence, tuple(commands)),))
         for execution in exchange.apply(exchange.log_index + 1, entry):
@@ -56,6 +58,8 @@ def decimal(units, decimals):
 
 def decimals_of(name, instrument):
     prices, quantities = instrument.price_decimals, instrument.quantity_decimals
+    if name in ("maker_fee", "taker_fee"):
+        return 4
     if "notional" in name:
         return prices + quantities
     if name in ("price_band", "market_protection"):
@@ -70,7 +74,12 @@ def fields_of(value):
     return {name: getattr(value, name) for name in names}
 
 
-def told(value, instruments, symbol=None):
+def is_left_out(command, is_in_list):
+    """Whether a quantity of zero stands for none."""
+    return is_in_list or (isinstance(command, NewOrder) and any(field is not None for field in command[14:]))
+
+
+def told(value, instruments, symbol=None, is_in_list=False):
     """What JSON should say of an event, an order, a record or a command."""
     symbol = getattr(value, "symbol", None) or symbol
     json = {}
@@ -79,14 +88,20 @@ def told(value, instruments, symbol=None):
             continue
         if isinstance(value, OrderState) and name == "visible_quantity" and value.display_quantity is None:
             continue
-        if name == "command":
+        if name == "quantity" and field == (0, 0) and is_left_out(value, is_in_list):
+            continue
+        if name == "orders":
+            json[name] = [told(order, instruments, is_in_list=True) for order in field]
+        elif is_in_list and name in ("symbol", "account"):
+            continue
+        elif name == "command":
             echo = told(field, instruments)
             if "status" in echo:
                 echo["requested_status"] = echo.pop("status")
             json = {**echo, **json, "status": "rejected"}
         elif isinstance(field, OrderState) and isinstance(value, Rejection):
             json[name] = told(field, instruments)
-        elif isinstance(field, OrderState | Instrument | KeyRecord):
+        elif isinstance(field, OrderState | Instrument | KeyRecord | AssetRecord | AccountRecord):
             json |= told(field, instruments, symbol)
         elif isinstance(field, Number):
             json[name] = decimal(*field)
@@ -113,7 +128,10 @@ def test_it_says_what_the_objects_say(seed):
     seen = Counter()
     for execution, instruments in executions_of(seed):
         report = json.loads(report_text("n1.1", 7, execution, instruments))
-        assert report["order"] == (None if execution.order is None else told(execution.order, instruments))
+        if execution.orders is None:
+            assert report["order"] == (None if execution.order is None else told(execution.order, instruments))
+        else:
+            assert report["orders"] == [told(order, instruments) for order in execution.orders]
         for event, event_json in zip(execution.events, report["events"], strict=True):
             expected = told(event, instruments)
             late = isinstance(event, Rejection) and event.reason in (Reason.EXPIRED, Reason.SUBMISSION_EXPIRED)

@@ -32,6 +32,7 @@ from raftbook.vocabulary.codes import (
     OCO,
     OPEN,
     OTOCO,
+    RECEIVED,
     SELL,
     STOP,
     TRADING,
@@ -51,6 +52,7 @@ from raftbook.vocabulary.types import (
     MOST_VOTERS,
     SPENT_INVITATIONS_LEVEL,
     TRANSFER_LIMIT_LEVEL,
+    Number,
     Reason,
     Side,
     row_of,
@@ -122,6 +124,7 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
     registry, books = state.registry, state.books
     net: dict[str, int] = {symbol: book.listing.closed_net_quantity for symbol, book in books.items()}
     expiring: list[Order] = []
+    members: list[Order] = []
     previous_id = 0
     for order_id, known in registry.orders.items():
         let_others_run()
@@ -136,7 +139,10 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
         if order.tail is not None:
             _check_tail(order, order.tail, state.feature_level)
             if "list_id" in order.tail.fields:
-                _check_list_of(order, state)
+                if members and number_in(members[0].tail, "list_id") != number_in(order.tail, "list_id"):
+                    _check_list(members, state)
+                    members = []
+                members.append(order)
         if order.filled_quantity and order is known:
             filled: int = order.filled_quantity if order.side == BUY else -order.filled_quantity
             net[order.symbol] = net.get(order.symbol, 0) + filled
@@ -147,6 +153,8 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
         if not previous_id < order_id <= registry.last_order_id:
             raise _broken("order ids rise and none repeats")
         previous_id = order_id
+    if members:
+        _check_list(members, state)
     return net, expiring
 
 
@@ -180,6 +188,10 @@ def _check_live(order: Order, canceled: int) -> None:
         raise _broken_by(order, "the notional fits 64 bits, also when all is traded at the order's price")
     if order.status == UNTRIGGERED and (not row_of(order.order_type).is_stop or order.filled_quantity != 0):
         raise _broken_by(order, "only a stop that has not traded is untriggered")
+    if order.status == INACTIVE and (order.filled_quantity != 0 or order.hidden_quantity != 0 or order.is_trailing):
+        raise _broken_by(order, "an inactive order has not traded, hides nothing, and does not trail")
+    if order.side == BUY and order.price == NONE and order.listing.settlement is not None:
+        raise _broken_by(order, "a live order that buys with money has a price")
 
 
 def _check_closed(order: Order, canceled: int) -> None:
@@ -255,49 +267,65 @@ def _check_tail(order: Order, tail: Tail, feature_level: int) -> None:
     entered = entered_in(tail)
     if (TAIL_LEVELS[len(entered) - 1] if entered else FIRST_LEVELS[NewList]) > feature_level:
         raise _broken_by(order, "the feature level has the fields of its tail")
-    if (tail.trailing_percent != NONE or order.is_trailing) and not 0 < tail.trailing_percent < HUNDRED_PERCENT:
+    if ("trailing_percent" in tail.fields or order.is_trailing) and not 0 < tail.trailing_percent < HUNDRED_PERCENT:
         raise _broken_by(order, "a stop trails by less than a hundred percent")
     if not ("list_id" in tail.fields) == ("client_list_id" in tail.fields) == ("list_type" in tail.fields):
         raise _broken_by(order, "it has all names of its list, or none")
 
 
-def _check_list_of(order: Order, state: State) -> None:
-    """The order against the others of its list, as far as they are known."""
-    list_id, list_type = number_in(order.tail, "list_id"), number_in(order.tail, "list_type")
+def _check_list(members: list[Order], state: State) -> None:
+    """The known orders of one list, by order id."""
+    let_others_run()
+    first = members[0]
+    list_id, list_type = number_in(first.tail, "list_id"), number_in(first.tail, "list_type")
     ids = range(list_id, list_id + (3 if list_type == OTOCO else 2))
-    members: list[Order] = []
-    for order_id in ids:
-        known = state.registry.orders.get(order_id)
-        if known is not None:
-            members.append(known if isinstance(known, Order) else state.closed_order(known))
-    names = [(number_in(member.tail, "list_id"), member.account.name, member.symbol) for member in members]
-    if order.order_id not in ids or names != [names[0]] * len(names):
-        raise _broken_by(order, "a list has consecutive orders of one account in one instrument")
-    if order.is_live:
-        live = [member for member in members if member.is_live]
+    known_ids = [order_id for order_id in ids if order_id in state.registry.orders]
+    names = [_names_of_list(member) for member in members]
+    if known_ids != [member.order_id for member in members] or names != [names[0]] * len(names):
+        raise _broken_by(first, "a list has consecutive orders of one account in one instrument")
+    live = [member for member in members if member.is_live]
+    for order in live:
         if order.order_list is None or order.order_list.orders != live:
             raise _broken_by(order, "its list has the live orders of this list")
         if order.order_list is not live[0].order_list:
             raise _broken_by(order, "the orders of a list share it")
-    if list_type != OCO and order.order_id == list_id:
-        if order.status == INACTIVE or (order.is_live and len(live) != len(ids)):
-            raise _broken_by(order, "an entry is not inactive, and its exits live as long as it does")
-        return
-    entry = members[0] if list_type != OCO and members[0].order_id == list_id else None
-    if order.status == INACTIVE:
+    entry = first if list_type != OCO and first.order_id == list_id else None
+    is_waiting = entry is not None and entry.is_live
+    # Self-trade prevention can end the exits alone.
+    if entry is not None and (entry.status == INACTIVE or (is_waiting and len(live) not in (1, len(ids)))):
+        raise _broken_by(entry, "an entry is not inactive, and all its exits are live, or none")
+    others = members if entry is None else members[1:]
+    for order in others:
         is_due = list_id in state.books[order.symbol].due_lists
-        is_waiting = entry is not None and entry.is_live
-        if list_type == OCO or order.filled_quantity != 0 or is_due == is_waiting:
+        if order.status == INACTIVE and (list_type == OCO or is_due == is_waiting):
             raise _broken_by(order, "an inactive order is an exit whose entry is live, or whose list is due")
-    has_started = order.filled_quantity != 0 or order.status in (OPEN, UNTRIGGERED)
-    if has_started and entry is not None and entry.status != FILLED:
-        raise _broken_by(order, "an exit has started only if its entry is filled")
-    for other in members:
-        if other is not entry and other.order_id != order.order_id:
-            if order.filled_quantity != 0 and (other.filled_quantity != 0 or other.is_live):
-                raise _broken_by(order, "if one order of a pair has traded, the other has ended without a trade")
-            if order.is_live and other.is_live and (other.side, other.quantity) != (order.side, order.quantity):
-                raise _broken_by(order, "the orders of a pair have the same side and quantity")
+        has_started = order.filled_quantity != 0 or order.status in (OPEN, UNTRIGGERED)
+        if has_started and entry is not None and entry.status != FILLED:
+            raise _broken_by(order, "an exit has started only if its entry is filled")
+    if len(others) > 1:
+        _check_pair(others[0], others[1])
+
+
+def _names_of_list(order: Order) -> list[object]:
+    fields = {} if order.tail is None else order.tail.fields
+    return [
+        fields.get("list_id"),
+        fields.get("client_list_id"),
+        fields.get("list_type"),
+        order.account.name,
+        order.symbol,
+    ]
+
+
+def _check_pair(order: Order, other: Order) -> None:
+    for one, partner in ((order, other), (other, order)):
+        if one.filled_quantity != 0 and (partner.filled_quantity != 0 or partner.is_live):
+            raise _broken_by(one, "if one order of a pair has traded, the other has ended without a trade")
+    if order.is_live and other.is_live:
+        if (other.side, other.quantity) != (order.side, order.quantity):
+            raise _broken_by(order, "the orders of a pair have the same side and quantity")
+        if not any(row_of(one.order_type).is_stop and one.status != OPEN for one in (order, other)):
+            raise _broken_by(order, "one order of a pair is a stop that waits")
 
 
 def _check_expiries(state: State, expiring: list[Order]) -> None:
@@ -398,6 +426,7 @@ def _check_refused_orders(state: State) -> None:
         _check_refusals(state, name, account)
         remembered += count
     _require(len(refused_orders.by_expiry) == remembered, "every refusal is listed by its expiry")
+    _require(len(refused_orders.by_generation) == remembered, "every refusal is listed by its generation")
 
 
 def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAccount) -> None:
@@ -433,6 +462,19 @@ def _check_book(book: OrderBook, registry: OrderRegistry) -> int:
     """Returns how many orders wait in the book."""
     _require(book.sequence > 0, f"{book.symbol}: the first event is the instrument's own")
     _require(book.last_trade == NONE or book.last_trade > 0, f"{book.symbol}: the last price is positive")
+    settlement = book.listing.settlement
+    if settlement is not None:
+        instrument = book.instrument
+        lot = Number(instrument.lot_size, instrument.quantity_decimals)
+        step = Number(instrument.tick_size * lot.mantissa, instrument.price_decimals + lot.decimals)
+        _require(
+            lot.to_units(settlement.base_decimals) is not None and step.to_units(settlement.quote_decimals) is not None,
+            f"{book.symbol}: a lot, and a tick times a lot, are whole units of their assets",
+        )
+    _require(
+        book.instrument.fee_asset is None or (book.instrument.fee_asset == RECEIVED and settlement is not None),
+        f"{book.symbol}: only an instrument with assets has a fee asset, and not the default",
+    )
     count = 0
     gathered_ioc: dict[int, Order] = {}
     for side in (book.bids, book.asks):

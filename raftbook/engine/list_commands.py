@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from librt.strings import BytesWriter
 
 from raftbook.engine.order_commands import (
-    ID_IN_USE,
+    ID_STILL_LIVE,
     is_refused_again,
     judge_order,
     order_of_same_generation,
@@ -42,6 +42,10 @@ _SHAPES: Final = {
     ListType.OTOCO: (3, "an otoco list has three orders: an entry and a pair of exits"),
 }
 _UNEQUAL_PAIR: Final = "the two orders of a pair must have the same side and quantity"
+_OTHER_LIST: Final = Refusal(
+    Reason.DUPLICATE_CLIENT_ORDER_ID,
+    "the account has used this client order id, but not for this list; use ids of its own for each list",
+)
 
 
 def new_list(state: State, command: NewList) -> bytes:
@@ -53,8 +57,8 @@ def new_list(state: State, command: NewList) -> bytes:
     if is_refused_again(state, LIST_REJECTED, requests[0]):
         return _array_of([])
     for request in requests:
-        if isinstance(request.known_order, Order):
-            refuse(state, LIST_REJECTED, _of_order(request, ID_IN_USE), requests[0], request.known_order)
+        if isinstance(request.known_order, Order) and not state.is_late(command.not_after):
+            refuse(state, LIST_REJECTED, _of_order(request, ID_STILL_LIVE), requests[0], request.known_order)
             return _array_of([])
     refusal = judge_list(state, command, requests)
     if refusal is not None:
@@ -106,17 +110,12 @@ def _repeated_list(state: State, command: NewList, requests: list[Request], know
             wanted = (list_id, list_id, command.client_list_id, command.list_type)
             is_copy = is_copy and found == wanted and repeats(requests[place], order)
     if not is_copy:
-        reason, detail = _of_order(requests[places[0]], Refusal(ID_IN_USE.reason, _OTHER_LIST))
+        reason, detail = _of_order(requests[places[0]], _OTHER_LIST)
         state.journal.refused(LIST_REJECTED, state.request, reason, detail, requests[0].book, orders[0])
         return []
     for order in orders:
         state.journal.repeated(order)
     return orders
-
-
-_OTHER_LIST: Final = (
-    "the account has used this client order id, but not for this list; use ids of its own for each list"
-)
 
 
 def judge_list(state: State, command: NewList, requests: list[Request]) -> Refusal | None:

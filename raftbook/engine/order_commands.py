@@ -4,8 +4,8 @@ A command is judged in this order, and the first refusal names the reason:
 
 1. A repeated submission is recognized before all else. Whoever did not hear the first answer gets it, acceptance or
    refusal, even if the time to submit has passed or trading has halted since.
-2. Lateness: log time beyond `not_after` (`submission_expired`). Then whether the account is blocked
-   (`account_blocked`).
+2. Lateness: log time beyond `not_after` (`submission_expired`). Then whether an earlier generation is still live
+   (`duplicate_client_order_id`), and whether the account is blocked (`account_blocked`).
 3. What it names: the symbol (`unknown_symbol`), the order (`unknown_order`).
 4. The trading status: halted permits cancels only, closed nothing, an auction no order that trades at once or never.
 5. Its terms (validation.py).
@@ -62,9 +62,13 @@ if TYPE_CHECKING:
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CancelAll
 
-ID_IN_USE: Final = Refusal(
+_ID_IN_USE: Final = Refusal(
     Reason.DUPLICATE_CLIENT_ORDER_ID,
     "the account's order of this client order id has other terms; use an id of its own for each order",
+)
+ID_STILL_LIVE: Final = Refusal(
+    Reason.DUPLICATE_CLIENT_ORDER_ID,
+    "the account's order of this client order id has not ended; cancel it, or use another id",
 )
 _REQUESTED: Final = Reason.REQUESTED
 _SUBMISSION_EXPIRED: Final = Reason.SUBMISSION_EXPIRED
@@ -85,8 +89,8 @@ def new_order(state: State, request: Request) -> Order | None:
             return _repeated_order(state, request, known)
     if state.refused_orders.accounts and is_refused_again(state, ORDER_REJECTED, request):
         return None
-    if isinstance(request.known_order, Order):
-        refuse(state, ORDER_REJECTED, ID_IN_USE, request, request.known_order)
+    if isinstance(request.known_order, Order) and not request.is_late(state.journal.time):
+        refuse(state, ORDER_REJECTED, ID_STILL_LIVE, request, request.known_order)
         return request.known_order
     terms = judge_order(state, request)
     if not isinstance(terms, Terms):
@@ -160,7 +164,7 @@ def _repeated_order(state: State, request: Request, known: Order) -> Order:
     if repeats(request, known) and number_in(known.tail, "list_id") == NONE:
         state.journal.repeated(known)
     else:
-        state.journal.refused(ORDER_REJECTED, request, ID_IN_USE.reason, ID_IN_USE.detail, request.book, known)
+        state.journal.refused(ORDER_REJECTED, request, _ID_IN_USE.reason, _ID_IN_USE.detail, request.book, known)
     return known
 
 
@@ -289,6 +293,9 @@ def _replace_in_list(state: State, order: Order, order_list: OrderList, book: Or
         of_partner.quantity = terms.quantity
         changes.append((partner, of_partner))
         refusal = refusal_of_change(partner, of_partner, book, names_tip=False)
+        if refusal is not None:
+            name = partner.client_order_id.decode()
+            refusal = Refusal(refusal.reason, f"the other order of its pair ({name}): {refusal.detail}")
     refusal = refusal or _lack_of_funds(order_list, changes)
     if refusal is not None:
         _refuse_change(state, REPLACE_REJECTED, refusal.reason, order, refusal.detail)

@@ -43,7 +43,7 @@ from raftbook.vocabulary.snapshot_rows import (
     write_row,
 )
 from raftbook.vocabulary.turns import let_others_run
-from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL, row_of
+from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL, Number, row_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -60,6 +60,7 @@ _order_id: Final = attrgetter("order_id")
 _SYMBOL: Final = OrderRow.__struct_fields__.index("symbol")
 _SIDE: Final = OrderRow.__struct_fields__.index("side")
 _FILLED_QUANTITY: Final = OrderRow.__struct_fields__.index("filled_quantity")
+_TAIL: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 _RANGE_BITS: Final = 12
 
 _VERSION_WITHOUT_KEYS: Final = 2
@@ -291,6 +292,9 @@ def _read_order(state: State, fields: object) -> OrderRow:
     is_backed = row.status in LIVE_STATUSES and state.books[row.symbol].listing.settlement is not None
     if (row.maker_fee is None) is is_backed or (row.taker_fee is None) is is_backed:
         raise ValueError(f"snapshot: order {row.order_id} has fees only if it is live and backed by money")
+    for value in cast("Sequence[object]", fields)[_TAIL:]:
+        if isinstance(value, (list, tuple)) and Number(value[0], value[1]).in_lowest_terms().decimals != value[1]:
+            raise ValueError(f"snapshot: order {row.order_id} has a number that is not in lowest terms")
     return row
 
 

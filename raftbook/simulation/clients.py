@@ -18,13 +18,26 @@ from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, Sto
 from raftbook.simulation.workload import OrderFlow
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.node import SimulatedNode
-from raftbook.vocabulary.commands import FIRST_LEVELS, AddAsset, AddInstrument, CancelAll, Command, NewOrder, Tick
+from raftbook.vocabulary.commands import (
+    FIRST_LEVELS,
+    AddAsset,
+    AddInstrument,
+    CancelAll,
+    Command,
+    NewList,
+    NewOrder,
+    Tick,
+)
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import Number
 
 BACKED: Final = ("COIN",)
 """Instruments with money. Clients trade in them as soon as their node has the feature level for that."""
 LEVEL_OF_MONEY: Final = FIRST_LEVELS[AddAsset]
+FIRST_SEED_WITH_LISTS: Final = 301
+"""The seeds of the remedies are lower (remedies.MAX_SEEDS). Other orders would change their lives."""
+LINKED_SHARE: Final = 0.3
+"""Of lists and conditional orders, as soon as the client's node has the feature level for them."""
 
 ANSWER_DELAY_S: Final = (0.0001, 0.001)
 PATIENCE_S: Final = 1.5
@@ -90,8 +103,12 @@ class SimulatedClient:
         if self._random.random() < ODD_SHARE:
             known = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
             return self._random.choice((known, CancelAll(self.name), Tick()))
-        command = next(self._flow_with_money if _has_money(self._node) else self._flow)
-        if self._sets_not_after and isinstance(command, NewOrder):
+        has_lists = self._node.state.exchange.feature_level >= FIRST_LEVELS[NewList]
+        if has_lists and self._cluster.seed >= FIRST_SEED_WITH_LISTS and self._random.random() < LINKED_SHARE:
+            command = self._flow_with_money.linked()
+        else:
+            command = next(self._flow_with_money if _has_money(self._node) else self._flow)
+        if self._sets_not_after and isinstance(command, NewOrder | NewList):
             return command._replace(not_after=self._cluster.scheduler.time_ns + LIFETIME_NS)
         return command
 

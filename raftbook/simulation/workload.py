@@ -16,6 +16,8 @@ kinds are more frequent than in a real market, so that a few hundred commands sh
 With `backed` there are more instruments, whose orders are backed by money. Some market orders then say what to spend,
 and the other kinds include transfers, fees, credit and blocked accounts.
 
+`linked` draws the commands of feature level 4.
+
 Pure: the seed (and, for expiry, the clock that is passed in) decides everything. The flow does not see trades, so some
 of its cancels and replaces name orders that are already filled, as in a real market.
 """
@@ -28,15 +30,26 @@ from random import Random
 from typing import Final
 
 from raftbook.vocabulary import commands
-from raftbook.vocabulary.commands import AddInstrument, CancelOrder, Command, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import (
+    NO_QUANTITY,
+    AddInstrument,
+    CancelOrder,
+    Command,
+    NewList,
+    NewOrder,
+    ReplaceOrder,
+)
 from raftbook.vocabulary.types import (
     AccountStatus,
+    FeeAsset,
+    ListType,
     Number,
     OrderType,
     SelfTradePrevention,
     Side,
     TimeInForce,
     TradingStatus,
+    Trigger,
 )
 
 PRICE_DECIMALS: Final = 2
@@ -123,6 +136,7 @@ class OrderFlow:
         self._assets = (MONEY, *backed) if backed else ()
         self._transfer_count = 0
         self._blocked: str | None = None
+        self._has_linked = False
         self._opening = self._open() if backed else iter(())
         self._exotic_weights: dict[Callable[[_Market], Command], int] = {
             self._stop: 28,
@@ -338,6 +352,63 @@ class OrderFlow:
             return commands.SetStatus(market.symbol, market.status)
         market.status = TradingStatus.CLOSED if self._random.random() < 0.1 else TradingStatus.TRADING
         return commands.Uncross(market.symbol, market.status)
+
+    # Lists and conditional orders.
+
+    def linked(self) -> Command:
+        """A list or a conditional order, mostly with money. It needs `backed`, and feature level 4.
+
+        The first ones add an instrument whose buyers pay their fees from what they receive.
+        """
+        first = next(self._opening, None)
+        if first is not None:
+            return first
+        if not self._has_linked:
+            self._has_linked = True
+            self._markets.append(_Market(f"{self._backed[0]}-R", is_backed=True))
+            return self._instrument(self._markets[-1].symbol)._replace(
+                base_asset=self._backed[0], quote_asset=MONEY, taker_fee=Number(1, 0), fee_asset=FeeAsset.RECEIVED
+            )
+        market = self._random.choice(self._markets)
+        market.side = self._random.choice((Side.BUY, Side.SELL))
+        share = self._random.random()
+        if share < 0.3:
+            return self._conditional(market)
+        if share < 0.4:
+            order = self._enter(market, OrderType.MARKET, TimeInForce.IOC, None)
+            proceeds = Number(self._quantity() * market.middle_ticks, PRICE_DECIMALS)
+            return order._replace(side=Side.SELL, quantity=NO_QUANTITY, spend=None, proceeds=proceeds)
+        return self._list(market, self._random.choice(tuple(ListType)))
+
+    def _conditional(self, market: _Market) -> NewOrder:
+        """A stop that trails by a few ticks, a take-profit, or both."""
+        order, share = self._stop(market), self._random.random()
+        if share < 0.7:
+            order = order._replace(trailing_percent=Number(self._random.randint(1, 5), 2))
+        if share < 0.4:
+            return order._replace(stop_price=None)
+        stop_price = Number(self._beyond(market, market.side, self._distance_ticks() // 3), PRICE_DECIMALS)
+        return order._replace(
+            stop_price=stop_price, trigger=Trigger.BELOW if market.side is Side.BUY else Trigger.ABOVE
+        )
+
+    def _list(self, market: _Market, list_type: ListType) -> NewList:
+        """An entry is close to the middle, so that many exits start."""
+        orders: list[NewOrder] = []
+        placed_before = len(market.placed)
+        if list_type is not ListType.OCO:
+            price_ticks = self._beyond(market, market.side, self._random.randint(-6, 2))
+            orders.append(self._enter(market, OrderType.LIMIT, TimeInForce.GTC, price_ticks))
+            market.side = Side.SELL if market.side is Side.BUY else Side.BUY
+        others = [self._expiring(market), self._random.choice((self._stop, self._conditional))(market)]
+        quantity = NO_QUANTITY if orders else others[0].quantity
+        others = self._random.sample(others, 1 if list_type is ListType.OTO else 2)
+        orders += [order._replace(quantity=quantity, display_quantity=None) for order in others]
+        account = orders[0].account
+        orders = [order._replace(account=account) for order in orders]
+        # A cancel or a replace can name any of them.
+        market.placed[placed_before:] = [order._replace(quantity=orders[0].quantity) for order in orders]
+        return NewList(market.symbol, account, orders[0].client_order_id, list_type, tuple(orders))
 
     # Money.
 

@@ -254,8 +254,9 @@ def _read_orders(items: object, of_list: list[object], feature_level: int) -> tu
 NOT_OF_ITS_LIST: Final = "each order must have the symbol and the account of its list, and no not_after"
 
 
-def belongs_to_list(order: NewOrder, symbol: object, account: object) -> bool:
-    return order.symbol == symbol and order.account == account and order.not_after is None
+def belongs_to_list(order: Any, symbol: object, account: object) -> bool:
+    """`order` is a NewOrder, or its row in a snapshot."""
+    return bool(order.symbol == symbol and order.account == account and order.not_after is None)
 
 
 def _read_word(name: str, kind: Word, value: object) -> object:

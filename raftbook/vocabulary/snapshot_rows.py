@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeAlias, 
 from msgspec import UNSET, Meta, Struct, UnsetType, ValidationError, convert, defstruct
 
 from raftbook.vocabulary import fields
+from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list
 from raftbook.vocabulary.commands import TAIL, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
 from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
@@ -193,6 +194,9 @@ class RefusedListRow(_Row):
     not_after: Natural
 
     def content(self) -> NewList:
+        """Raises ValueError if the orders are not those of one list."""
+        if not all(belongs_to_list(order, self.orders[0].symbol, self.orders[0].account) for order in self.orders):
+            raise ValueError(f"snapshot: refused list {self.client_list_id}: {NOT_OF_ITS_LIST}")
         orders = tuple(map(_new_order, self.orders))
         return NewList(orders[0].symbol, orders[0].account, self.client_list_id, self.list_type, orders)
 

@@ -2,6 +2,7 @@
 
     python -m tests.engine.against_naive_book --commands 5000000 --seed 1 --jobs 2
 
+Every second life has lists and conditional orders. With `--lists`, every life has them, and money.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
 """
 
@@ -13,6 +14,7 @@ import time
 import traceback
 from collections import Counter
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -21,12 +23,13 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from tests.engine.dense_flow import DenseFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
+from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NODE_IDS, NodeFlow, a_crowd
 from tests.engine.side_by_side import SideBySide
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
 COMMANDS_PER_LIFE = 400
 KEYS_SHARE = 0.06
@@ -37,9 +40,11 @@ MONEY_SHARE = 0.15
 """Of the entries that have a command about money or an account, in lives that have money."""
 LINE_EVERY_LIVES = 50
 """Where standard error is no terminal."""
-ENTRIES_PER_CHECK = 3
-ENTRIES_PER_STATE = 6
-"""Events are compared after every entry; invariants and the whole state cost the most, so only after so many."""
+ENTRIES_PER_CHECK = 5
+"""Events are compared after every entry. The invariants cost the most, so they are checked only after so many.
+
+The whole state is compared half as often. The engine is restored from a snapshot a tenth as often.
+"""
 
 
 class Life(NamedTuple):
@@ -55,51 +60,56 @@ class Failure(NamedTuple):
     story: str
 
 
-def live(seed: int) -> Life:
+def live(seed: int, *, lists: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
     """One life, the same for every time it is lived. AssertionError where engine and oracle differ."""
     numbers = Random(seed)
-    flow, keys = DenseFlow(numbers), KeyFlow(Random(f"keys of {seed}"), KEYS_SHARE)
+    numbers_of_money = Random(f"money of {seed}")
+    if lists or seed % 2:
+        flow, money = ListFlow(numbers), ListMoneyFlow(numbers_of_money, MONEY_SHARE, 1 if lists else 0.5)
+    else:
+        flow, money = DenseFlow(numbers), MoneyFlow(numbers_of_money, MONEY_SHARE)
+    keys = KeyFlow(Random(f"keys of {seed}"), KEYS_SHARE)
     # Every third cluster is so small that its last voter is to go, and every tenth is full from the beginning.
     nodes = NodeFlow(Random(f"nodes of {seed}"), NODES_SHARE, NODE_IDS if seed % 3 else NODE_IDS[:2])
-    money = MoneyFlow(Random(f"money of {seed}"), MONEY_SHARE)
     both = SideBySide(flow.closed_orders_kept, MOST_KEYS)
     now = flow.first_moment
     both.apply(now, money.begin(flow.instruments()))
     if seed % 10 == 0:
         both.apply(now, a_crowd())
-    entries = 0
+    moments = Random(f"snapshots of {seed}")
+    entries = moments.randrange(entries_per_check)
     while both.next_sequence <= COMMANDS_PER_LIFE:
         now += flow.elapsed(now) + money.elapsed()
-        commands = flow.commands(now, both.naive.all_orders(open_only=True), both.exchange.statuses)
+        commands = flow.commands(now, both.live_orders, both.exchange.statuses)
         others = (*keys.commands(now), *nodes.commands(now), *money.commands(now))
         both.apply(now, (*money.ordered(commands), *others))
         entries += 1
-        if entries % ENTRIES_PER_CHECK == 0:
+        if entries % entries_per_check == 0:
             both.exchange.check()
-        if entries % ENTRIES_PER_STATE == 0:
+        if entries % (2 * entries_per_check) == 0:
             both.assert_equal_state()
-        if numbers.random() < 0.01:
+        if moments.random() < 1 / (10 * entries_per_check):
             both.restore()
     both.exchange.check()
     both.assert_equal_state()
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
-def outcome_of(seed: int) -> Life | Failure:
+def outcome_of(life: Callable[[int], Life], seed: int) -> Life | Failure:
     try:
-        return live(seed)
+        return life(seed)
     except Exception:  # noqa: BLE001 (whatever the engine raises is a finding; the story tells it)
         return Failure(seed, traceback.format_exc())
 
 
-def outcomes(first_seed: int, commands: int, jobs: int) -> Iterator[Life | Failure]:
+def outcomes(life: Callable[[int], Life], first_seed: int, commands: int, jobs: int) -> Iterator[Life | Failure]:
     """Lives one seed after the other, until they come to so many commands."""
     seed, done = first_seed, 0
     running: set[Future[Life | Failure]] = set()
     with ProcessPoolExecutor(jobs) as pool:
         while done < commands or running:
             while done + COMMANDS_PER_LIFE * len(running) < commands and len(running) < 2 * jobs:
-                running.add(pool.submit(outcome_of, seed))
+                running.add(pool.submit(outcome_of, life, seed))
                 seed += 1
             finished, running = wait(running, return_when=FIRST_COMPLETED)
             for future in finished:
@@ -113,7 +123,10 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--commands", type=int, default=100_000, help="how many, at least")
     parser.add_argument("--seed", type=int, default=1, help="of the first life")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
+    parser.add_argument("--lists", action="store_true", help="every life has lists and money")
+    parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
     options = parser.parse_args(arguments)
+    life = partial(live, lists=options.lists, entries_per_check=options.check_every)
 
     screen = Console(stderr=True)
     columns = (TextColumn("commands"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), TimeRemainingColumn())
@@ -122,13 +135,14 @@ def main(arguments: Sequence[str]) -> int:
     reached: Counter[str] = Counter()
     with Progress(*columns, console=screen, disable=not screen.is_terminal) as progress:
         task = progress.add_task("commands", total=options.commands)
-        for outcome in outcomes(options.seed, options.commands, options.jobs):
+        for outcome in outcomes(life, options.seed, options.commands, options.jobs):
             lives += 1
             if lives % LINE_EVERY_LIVES == 0 and not screen.is_terminal:
                 print(f"{lives:,} lives, {commands:,} of {options.commands:,} commands", file=sys.stderr, flush=True)
             if isinstance(outcome, Failure):
                 failures += 1
                 again = f"python -m tests.engine.against_naive_book --seed {outcome.seed} --commands 1"
+                again += f" --check-every {options.check_every}" + (" --lists" if options.lists else "")
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue
             commands += outcome.commands

@@ -77,12 +77,15 @@ class DenseFlow:
 
     def __init__(self, numbers: Random) -> None:
         self.numbers = numbers
-        self.character = self._one_of({"ordinary": 6, "low prices": 2, "large quantities": 3, "short memory": 2})
+        self.character = self._character()
         self.closed_orders_kept = 2 if self.character == "short memory" else 8
         self.first_moment = 20_000 * NS_PER_DAY - numbers.randrange(1_000)
         self._entered: list[NewOrder] = []
         self._last_client_order_number = 0
         self._instruments = {symbol: self._instrument(symbol) for symbol in SYMBOLS}
+
+    def _character(self) -> str:
+        return self._one_of({"ordinary": 6, "low prices": 2, "large quantities": 3, "short memory": 2})
 
     def instruments(self) -> tuple[AddInstrument, ...]:
         return tuple(self._instruments.values())
@@ -177,7 +180,7 @@ class DenseFlow:
             stop_price=self._price(instrument, Side.SELL if side is Side.BUY else Side.BUY) if stop else None,
             display_quantity=self._tip(instrument) if lasts and self.numbers.random() < 0.35 else None,
             expire_time=self._expire_time(time) if time_in_force is TimeInForce.GTD else None,
-            self_trade_prevention=self._perhaps(self.numbers.choice(tuple(SelfTradePrevention)), 0.5),
+            self_trade_prevention=self._mode(),
         )
         if self.numbers.random() < 0.06:
             order = self._misshapen(order, time)
@@ -208,9 +211,9 @@ class DenseFlow:
         change = self._one_of({"none": 6, "mode": 1, "quantity": 1, "zeros": 2, "not_after": 2})
         if change == "mode":
             return order._replace(self_trade_prevention=self.numbers.choice((None, *SelfTradePrevention)))
-        if change == "quantity":
+        if change == "quantity" and (order.spend, order.proceeds) == (None, None):
             return order._replace(quantity=Number(3, 0))
-        if change == "zeros" and abs(order.quantity.mantissa) < 2**59:
+        if change == "zeros" and (order.spend, order.proceeds) == (None, None) and abs(order.quantity.mantissa) < 2**59:
             return order._replace(quantity=Number(order.quantity.mantissa * 10, order.quantity.decimals + 1))
         if change == "not_after" and order.not_after is not None:
             return order._replace(not_after=order.not_after + self.numbers.randrange(20))
@@ -221,7 +224,7 @@ class DenseFlow:
         target = next((order for order in live if order.order_id == order_id), None)
         instrument = self._instruments[self._symbol() if target is None else target.symbol]
         side = Side.BUY if target is None else target.side
-        untriggered = target is not None and target.status is OrderStatus.UNTRIGGERED
+        untriggered = target is not None and target.stop_price is not None and target.status is not OrderStatus.OPEN
         chance = self.numbers.random
         changes: dict[str, object] = {}
         # Of an order that is known, mostly what it has; of any order now and then what it cannot have.
@@ -288,6 +291,9 @@ class DenseFlow:
             return f"c{self.numbers.randrange(1, self._last_client_order_number + 2)}"
         self._last_client_order_number += 1
         return f"c{self._last_client_order_number}"
+
+    def _mode(self) -> SelfTradePrevention | None:
+        return self._perhaps(self.numbers.choice(tuple(SelfTradePrevention)), 0.5)
 
     def _middle_tick(self) -> int:
         return 3 if self.character in ("low prices", "large quantities") else 200

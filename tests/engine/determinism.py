@@ -31,6 +31,7 @@ from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT
 from tests.engine.dense_flow import DenseFlow
 from tests.engine.key_flow import KeyFlow
+from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NodeFlow
 
@@ -46,6 +47,8 @@ DENSE_SEEDS = range(1, 13)
 DENSE_COMMANDS = 300
 FLOW_COMMANDS = 2_000
 MONEY_COMMANDS = 1_000
+LIST_COMMANDS = 500
+LISTS_SEED = 28
 NO_COMMAND = b"\xff"
 SUBPROCESS_TIMEOUT_S = 600
 
@@ -151,20 +154,30 @@ def level_2_log() -> Log:
 
 def money_log() -> Log:
     """Level 3: orders that are backed by money, and commands about accounts between them."""
-    flow, money = DenseFlow(Random(3)), MoneyFlow(Random(3), share=0.5)
+    return log_with_money("money", DenseFlow(Random(3)), MoneyFlow(Random(3), share=0.5), MONEY_COMMANDS)
+
+
+def lists_log() -> Log:
+    """Level 4: lists, conditional orders, generations, and fees from what is received."""
+    return log_with_money(
+        "lists", ListFlow(Random(LISTS_SEED)), ListMoneyFlow(Random(LISTS_SEED), 0.05, 1), LIST_COMMANDS
+    )
+
+
+def log_with_money(name: str, flow: DenseFlow, money: MoneyFlow, command_count: int) -> Log:
     assert money.has_money
     machine = state_machine(flow.closed_orders_kept)
     now, sequence = flow.first_moment, 1
     commands: Sequence[Command] = money.begin(flow.instruments())
     raw_entries = []
-    while sequence <= MONEY_COMMANDS:
+    while sequence <= command_count:
         raw_entries.append(raw_entry(now, sequence, commands))
         machine.apply(machine.index + 1, raw_entries[-1])
         sequence += len(commands)
         now += flow.elapsed(now) + money.elapsed()
         orders = flow.commands(now, machine.exchange.orders(), machine.exchange.statuses)
         commands = (*money.ordered(orders), *money.commands(now))
-    return Log("money", flow.closed_orders_kept, tuple(raw_entries))
+    return Log(name, flow.closed_orders_kept, tuple(raw_entries))
 
 
 def logs() -> Iterator[Log]:
@@ -173,6 +186,7 @@ def logs() -> Iterator[Log]:
     yield keys_log()
     yield level_2_log()
     yield money_log()
+    yield lists_log()
 
 
 def events_of(executions: Iterable[Execution]) -> list[Event]:

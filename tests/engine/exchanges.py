@@ -35,6 +35,7 @@ from raftbook.engine import (
 )
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain, without_unset
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, DAY_NS
+from tests.engine.script_commands import parse_command
 
 CENT, ONE = Number(1, 2), Number(1, 0)
 ACME = AddInstrument("ACME", 2, 0, CENT, ONE)
@@ -134,6 +135,33 @@ def backed_exchange() -> Exchange:
             ),
         )
     )
+
+
+def listed_exchange() -> Exchange:
+    """Level 4: in ACME, lists at every stage and stops that trail, with money. In SHUT, exits wait for the opening."""
+    units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
+    lines = f"""
+        level 4
+        asset USD decimals=2
+        asset SHARE decimals=2
+        instrument ACME {units} base=SHARE quote=USD fee_asset=received
+        instrument SHUT {units}
+        alice deposits 2000 USD ref=d
+        bob deposits 20 SHARE ref=d
+        alice otoco ACME id=waits [buy 2 @ 90, sell @ 120 display=1, sell trailing_percent=5]
+        bob oco ACME id=traded [sell 2 @ 100, sell 2 stop=50]
+        alice oto ACME id=started [buy 1 @ 100, buy stop=130]
+        bob oco ACME id=pair [sell 2 @ 110, sell 2 trailing_percent=5]
+        alice buy 1 ACME trailing_percent=10 id=trails
+        alice buy 1 ACME @ 1 ioc id=again
+        alice buy 1 ACME @ 1 ioc id=again generation=1 label=x
+        alice oto ACME id=refused not_after=9 [buy 99 @ 90, sell @ 110]
+        status SHUT auction
+        carol oto SHUT id=due [buy 1 @ 5, sell @ 6]
+        carol sell 1 SHUT @ 5 id=fills
+        uncross SHUT closed
+    """
+    return exchange_of(Entry(0, (Run("n1.1", 1, tuple(map(parse_command, lines.strip().splitlines()))),)))
 
 
 def orders_of_acme():

@@ -9,21 +9,24 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from raftbook.engine import Entry, Exchange, OrderEvent, Rejection, Run
+from raftbook.engine import Entry, Exchange, OrderEvent, OrderType, Rejection, Run, Trade
 from raftbook.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary import encode_events
-from raftbook.vocabulary.types import MOST_KEYS
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from raftbook.engine import Command, Event, Execution
+    from raftbook.engine import Command, Event, Execution, OrderState
 
 ORIGIN = "n1.1"
 
 
 class SideBySide:
-    """`reached` counts the events by kind and by reason, so that a test knows what it has seen."""
+    """`reached` counts the events by kind, reason and what is special about their order.
+
+    So a test knows what it has seen.
+    """
 
     def __init__(self, closed_orders_kept: int, most_keys: int = MOST_KEYS) -> None:
         self.exchange = Exchange(closed_orders_kept=closed_orders_kept, most_keys=most_keys)
@@ -31,6 +34,12 @@ class SideBySide:
         self.next_sequence = 1
         self.reached: Counter[str] = Counter()
         self.digest = blake2b(digest_size=32)
+        self._told: dict[int, OrderState] = {}
+
+    @property
+    def live_orders(self) -> list[OrderState]:
+        """Each as its last event had it, which is enough to draw commands that name it."""
+        return [self._told[order.order_id] for order in self.naive.live()]
 
     def apply(self, timestamp: int, commands: Iterable[Command] = ()) -> list[Execution]:
         """The next entry, with these commands or for the sake of its time alone."""
@@ -53,12 +62,9 @@ class SideBySide:
 
     def _count(self, executions: Iterable[Execution]) -> None:
         for event in _events(executions):
-            self.reached[event.kind.label] += 1
-            reason = getattr(event, "reason", None)
-            if reason is not None:
-                self.reached[f"{event.kind.label}: {reason}"] += 1
-            if isinstance(event, OrderEvent | Rejection) and event.duplicate:
-                self.reached[f"{event.kind.label}, duplicate"] += 1
+            self.reached.update(names_of(event))
+            if isinstance(event, OrderEvent):
+                self._told[event.order.order_id] = event.order
 
     def assert_equal_state(self) -> None:
         exchange, naive = self.exchange, self.naive
@@ -71,6 +77,9 @@ class SideBySide:
         for symbol, book in books.items():
             _assert_equal(f"book of {symbol}", exchange.level3(symbol), book.level3())
             _assert_equal(f"depth of {symbol}", exchange.depth(symbol), book.depth())
+            for stop in book.untriggered:
+                price = None if stop.trailing_since is None else min(book.trigger_price(stop), MAX_INTEGER)
+                _assert_equal(f"trigger price of {stop.state()}", exchange.trigger_price(stop.order_id), price)
         _assert_equal("open orders", exchange.orders(open_only=True), naive.all_orders(open_only=True))
         _assert_equal("API keys", [*exchange.api_keys.records.values()], naive.keys.keys)
         _assert_equal("feature level", exchange.feature_level, naive.feature_level)
@@ -96,6 +105,8 @@ def without_words(executions: Iterable[Execution]) -> list[Execution]:
                 replace(event, detail=None) if isinstance(event, Rejection) else event for event in execution.events
             )
         )
+        if not execution.accepted
+        else execution
         for execution in executions
     ]
 
@@ -110,6 +121,26 @@ def difference(executions: Sequence[Execution], expected: Sequence[Execution]) -
             if engine != oracle:
                 return f"{kind} {number} differs\nengine: {engine}\noracle: {oracle}"
     return "no difference"
+
+
+def names_of(event: Event) -> list[str]:
+    """Those under which it is counted."""
+    kind, reason = event.kind.label, getattr(event, "reason", None)
+    names = [kind] if reason is None else [kind, f"{kind}: {reason}"]
+    if isinstance(event, OrderEvent):
+        names += [f"{names[-1]}, {trait}" for trait in _traits(event.order)]
+    if isinstance(event, Trade) and event.taker_fee_asset is not None:
+        names.append("trade, fee from what is received")
+    if isinstance(event, OrderEvent | Rejection) and event.duplicate:
+        names.append(f"{kind}, duplicate")
+    return names
+
+
+def _traits(order: OrderState) -> list[str]:
+    names = ("trailing_percent", "trigger", "proceeds", "generation", "label", "peg")
+    traits = [name for name in names if getattr(order, name) is not None]
+    traits += ["stop with a price"] if order.order_type is OrderType.STOP and order.price is not None else []
+    return traits + ([] if order.list_type is None else [order.list_type.label])
 
 
 def _events(executions: Iterable[Execution]) -> list[Event]:

@@ -46,6 +46,7 @@ from raftbook.engine import (
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live
+from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.side_by_side import SideBySide
 from tests.support.effort import tries
 from tests.tiers import seeds
@@ -337,6 +338,7 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []
+    assert [name for name in OF_LEVEL_4 if reached[name] < 3] == []
 
 
 @pytest.mark.parametrize("first_seed", range(1 + LIVES_FOR_ALL_EVENTS, 1 + LIVES, CHUNK))

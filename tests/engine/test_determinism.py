@@ -43,8 +43,10 @@ from tests.engine.determinism import (
     report,
     state_machine,
 )
+from tests.engine.list_flow import OF_LEVEL_4
+from tests.engine.side_by_side import names_of
 
-LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2")
+LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2", "lists")
 
 pytestmark = pytest.mark.xdist_group("determinism")
 
@@ -124,18 +126,20 @@ def encoded_again(raw):
 
 
 def test_the_logs_hold_everything_there_is(all_logs):
-    kinds, statuses, terms = set(), set(), set()
+    kinds, statuses, terms, names = set(), set(), set(), set()
     for log in all_logs.values():
         machine = state_machine(log.closed_orders_kept)
         for index, raw in enumerate(log.raw_entries, 1):
             for event in events_of(machine.apply(index, raw)):
                 kinds.add(event.kind)
+                names.update(names_of(event))
                 if event.kind is EventKind.ORDER_ACCEPTED:
                     order = event.order
                     terms |= {order.order_type.label, order.time_in_force.label, order.self_trade_prevention.label}
                     terms |= {f"post_only {order.post_only}", f"iceberg {order.display_quantity is not None}"}
         statuses |= {order.status for order in machine.exchange.orders(open_only=False)}
     assert kinds == set(EventKind)
+    assert names >= set(OF_LEVEL_4)
     assert statuses == set(OrderStatus) - {OrderStatus.REJECTED}
     assert len(terms) == len(OrderType) + len(TimeInForce) + len(SelfTradePrevention) + 2 + 2
 

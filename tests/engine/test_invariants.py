@@ -13,7 +13,10 @@ from raftbook.engine import (
     CancelAll,
     CancelOrder,
     Entry,
+    FeeAsset,
+    Number,
     OrderStatus,
+    OrderType,
     Reason,
     Run,
     Side,
@@ -21,11 +24,17 @@ from raftbook.engine import (
     TradingStatus,
     invariants,
 )
-from raftbook.engine.state.order import Tail
+from raftbook.engine.state.order import OrderList, Tail, tail_with
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.records import AccountRecord, NodeRecord
 from raftbook.vocabulary.types import DAY_NS
-from tests.engine.exchanges import backed_exchange, change_closed_order, rich_exchange, trading_exchange
+from tests.engine.exchanges import (
+    backed_exchange,
+    change_closed_order,
+    listed_exchange,
+    rich_exchange,
+    trading_exchange,
+)
 
 SOURCE = Path(invariants.__file__).with_name("invariants.py")
 
@@ -121,8 +130,8 @@ class TestCheck:
             ("order('carol', 'stop').quantity = order('carol', 'stop').leaves_quantity = 2**62", "the notional fits"),
             ("order('alice', 'dark').price = 101", "prices are on the tick"),
             ("order('alice', 'dark').quantity = order('alice', 'dark').leaves_quantity = 6", "multiples of the lot"),
-            ("order('alice', 'stop').tail = Tail([1])", "its type allows the fields of its tail"),
-            ("order('alice', 'plain').tail = Tail([1])", "the feature level has the fields of its tail"),
+            ("order('alice', 'stop').tail = Tail({'peg': 1})", "its type allows the fields of its tail"),
+            ("order('alice', 'plain').tail = Tail({'peg': 1})", "the feature level has the fields of its tail"),
             # Hidden quantity.
             ("order('alice', 'iceberg').hidden_quantity = -1", "what is hidden is part of the leaves"),
             ("order('alice', 'iceberg').hidden_quantity = 17", "what is hidden is part of the leaves"),
@@ -191,7 +200,7 @@ class TestCheck:
             ("del alice.open_orders[b'dark']", "every order is listed by its account"),
             ("del alice.open_orders[b'dark'], registry.orders[14]", "a waiting order is registered"),
             ("registry.accounts['dave'] = alice", "an account is found under its own name"),
-            ("alice.open_orders[b'first'] = dark_order", "unique among open and remembered orders"),
+            ("alice.closed_orders[b'dark'] = alice.closed_orders[b'first']", "unique among open and remembered orders"),
             ("alice.open_orders[b'iceberg'] = alice.open_orders.pop(b'iceberg')", "open orders are in order-id order"),
             ("call.asks.level_at(104).rank = 1", "levels are sorted by rank"),
             # Refusals.
@@ -338,6 +347,70 @@ class TestCheck:
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exchange.check()
 
+    @pytest.mark.parametrize(
+        ("broken", "invariant"),
+        [
+            ("tail('trails', trailing_percent=Number(100, 0))", "a stop trails by less than a hundred percent"),
+            ("tail('started-2', trailing_percent=Number(-1, 2))", "a stop trails by less than a hundred percent"),
+            ("tail('trails', trailing_since=None)", "a stop that trails is untriggered, and has seen a trade"),
+            ("acme.last_trade = 95", "the last trade is between its best price and its trigger price"),
+            ("acme.last_trade = 101", "the last trade is between its best price and its trigger price"),
+            ("tail('waits-2', list_type=None)", "it has all names of its list, or none"),
+            ("tail('waits-2', client_list_id='other')", "a list has consecutive orders of one account"),
+            ("tail('waits-2', list_id=2)", "a list has consecutive orders of one account"),
+            ("order('waits-1').order_list.orders.pop()", "its list has the live orders of this list"),
+            ("split(order('pair-2'))", "the orders of a list share it"),
+            ("registry.close(order('waits-3'), OrderStatus.CANCELED)", "all its exits are live, or none"),
+            ("shut.due_lists.clear()", "an inactive order is an exit whose entry is live, or whose list is due"),
+            ("acme.due_lists[1] = order('waits-1').order_list", "whose entry is live, or whose list is due"),
+            ("tail('waits-3', trailing_since=0)", "an inactive order has not traded, hides nothing"),
+            ("order('waits-2').hidden_quantity = 1", "an inactive order has not traded, hides nothing"),
+            (
+                "change('alice', 'started-1', status=OrderStatus.CANCELED, quantity=2)",
+                "an exit has started only if its entry is filled",
+            ),
+            ("change('bob', 'traded-2', filled_quantity=1, notional=1)", "the other has ended without a trade"),
+            ("order('waits-2').side = Side.BUY", "the orders of a pair have the same side and quantity"),
+            ("order('pair-2').status = OrderStatus.OPEN", "one order of a pair is a stop that waits"),
+            (
+                "one = order('waits-1'); one.order_type, one.price = OrderType.MARKET, NONE",
+                "a live order that buys with money has a price",
+            ),
+            ("acme.inactive[2] = acme.inactive.pop(2)", "inactive orders are in order-id order"),
+            ("acme.inactive[99] = order('pair-1')", "it is registered, and inactive"),
+            ("shut.phase = TradingStatus.TRADING", "it starts as soon as it can"),
+            ("order('pair-1').held = 1", "its list holds for it"),
+            ("order('pair-1').order_list.held_base += 1", "list 8: it holds what it needs"),
+            (
+                "exchange.instruments['SHUT'] = shut.listing.instrument = shut.instrument._replace(fee_asset=RECEIVED)",
+                "only an instrument with assets has a fee asset",
+            ),
+            ("acme.listing.settlement.base_decimals = -1", "are whole units of their assets"),
+            ("exchange.refused_orders.by_generation.clear()", "every refusal is listed by its generation"),
+            ("change('alice', 'again', generation=None)", "found under its account and its client order id"),
+        ],
+    )
+    def test_it_names_the_broken_invariant_of_level_4(self, broken, invariant):
+        exchange = listed_exchange()
+        registry = exchange.registry
+
+        def order(name):
+            return registry.find("alice", name) or registry.find("bob", name)
+
+        def tail(name, **changes):
+            order(name).tail = tail_with(order(name).tail, changes)
+
+        def split(member):
+            orders, member.order_list = member.order_list.orders, OrderList(member)
+            member.order_list.orders = orders
+
+        names = {"exchange": exchange, "registry": registry, "order": order, "tail": tail, "split": split}
+        names |= {"acme": exchange.books["ACME"], "shut": exchange.books["SHUT"], "RECEIVED": FeeAsset.RECEIVED}
+        names |= {"change": partial(change_closed_order, registry), "NONE": NONE}
+        exec(broken, names | {kind.__name__: kind for kind in (Number, OrderStatus, OrderType, Side, TradingStatus)})
+        with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
+            exchange.check()
+
 
 def test_every_invariant_is_seen_to_break():
     """Each is named by what one of the broken states of TestCheck expects."""
@@ -347,6 +420,7 @@ def test_every_invariant_is_seen_to_break():
             TestCheck.test_it_names_the_broken_invariant,
             TestCheck.test_it_names_the_broken_invariant_of_the_rarer_kinds,
             TestCheck.test_it_names_the_broken_invariant_of_money,
+            TestCheck.test_it_names_the_broken_invariant_of_level_4,
         )
         for mark in test.pytestmark
         for _, complaint in mark.args[1]

@@ -17,7 +17,9 @@ from raftbook.engine import (
     Command,
     Deposit,
     Entry,
+    ListType,
     Malformed,
+    NewList,
     Number,
     PromoteNode,
     RaiseLevel,
@@ -43,7 +45,12 @@ from tests.engine.exchanges import ACME, ONE, exchange_with, limit, new_key
 
 NOW = 100
 
+LIST = NewList(
+    "ACME", "alice", "l", ListType.OTO, (limit("alice", "e", Side.BUY, 99, 1), limit("alice", "x", Side.SELL, 101, 1))
+)
+
 COMMANDS = (
+    LIST,
     limit("alice", "a2", Side.BUY, 100, 5),
     CancelOrder("alice", None, "a1"),
     CancelAll("alice", "ACME"),
@@ -70,6 +77,7 @@ COMMANDS = (
 """One of every kind that can be late; each would be accepted, but for the uncross."""
 
 REFUSED = (
+    (LIST._replace(list_type=ListType.OCO), Reason.INVALID_ORDER),
     (limit("alice", "a2", Side.BUY, 100, 5)._replace(symbol="NONE"), Reason.UNKNOWN_SYMBOL),
     (limit("alice", "a1", Side.BUY, 100, 6), Reason.DUPLICATE_CLIENT_ORDER_ID),
     (CancelOrder("alice", None, "none"), Reason.UNKNOWN_ORDER),
@@ -109,7 +117,7 @@ def exchange_now():
         SetStatus("SHUT", TradingStatus.CLOSED),
         new_key("oldkey01"),
         new_key("admin001", Role.ADMIN, "*"),
-        RaiseLevel(3),
+        RaiseLevel(4),
         AddNode("n1", "n1:1", "n1:2", is_voter=True),
         AddNode("n2", "n2:1", "n2:2"),
         AddAsset("USD", 2),

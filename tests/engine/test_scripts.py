@@ -141,7 +141,7 @@ def test_the_scripts_repeat_every_refusal_that_is_remembered(all_events):
     refusals = [event for event in all_events if isinstance(event, Rejection)]
     reached = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED}
     repeated = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED and event.duplicate}
-    assert repeated == reached - {Reason.SUBMISSION_EXPIRED, Reason.DUPLICATE_CLIENT_ORDER_ID}
+    assert repeated == reached - {Reason.SUBMISSION_EXPIRED}
 
 
 def test_per_symbol_sequences_have_no_gaps():

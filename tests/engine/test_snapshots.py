@@ -25,7 +25,7 @@ from raftbook.engine import (
 from raftbook.engine.state.order import Order
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.types import DAY_NS, NEWEST_LEVEL
-from tests.engine.exchanges import ACME, backed_exchange, limit, rich_exchange, trading_exchange
+from tests.engine.exchanges import ACME, backed_exchange, limit, listed_exchange, rich_exchange, trading_exchange
 
 
 class TestSnapshot:
@@ -103,6 +103,29 @@ class TestSnapshot:
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
 
+    @pytest.mark.parametrize(
+        ("alteration", "complaint"),
+        [
+            ("acme[9].append(acme[6].pop())", "is no inactive order of a list"),
+            ("acme[8].append(acme[9].pop())", "is no untriggered stop"),
+            ("shut[9].append(acme[9].pop())", "broken invariant"),
+            ("shut[10] *= 2", "is due twice"),
+            ("shut[10] = [1]", "has no live order"),
+            ("acme[11].reverse()", "the best prices are not those of the stops that trail"),
+            ("acme[11][0][1] = 200", "between its best price and its trigger price"),
+            ("acme[9][0][9] = acme[9][0][11] = 2**62", "holds more than there can be"),
+            ("acme[9][1][-1] = [50, 1]", "not in lowest terms"),
+            ("acme[0][1] = 3", "whole units of their assets"),
+            ("snapshot[9][0][0] = []", "orders: Expected `array` of length >= 1"),
+            ("snapshot[9][0][0][1][1] = 'bob'", "the symbol and the account of its list"),
+        ],
+    )
+    def test_it_names_what_is_wrong_with_a_list_or_a_trailing_stop(self, alteration, complaint):
+        snapshot = copy.deepcopy(listed_exchange().to_snapshot())
+        exec(alteration, {"snapshot": snapshot, "acme": snapshot[7][0], "shut": snapshot[7][1]})
+        with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
+            Exchange.from_snapshot(snapshot)
+
     def test_one_that_is_used_up_gives_the_same_and_its_orders_go_as_they_are_read(self):
         snapshot = rich_exchange().to_snapshot()
         used = copy.deepcopy(snapshot)
@@ -175,7 +198,7 @@ class TestSnapshot:
     def test_the_exchange_of_the_next_tests_has_something_of_everything(self):
         exchange = rich_exchange()
         orders = exchange.orders(open_only=False)
-        assert {order.status for order in orders} == set(OrderStatus) - {OrderStatus.REJECTED}
+        assert {order.status for order in orders} == set(OrderStatus) - {OrderStatus.REJECTED, OrderStatus.INACTIVE}
         assert set(exchange.statuses.values()) == set(TradingStatus) - {TradingStatus.CLOSED}
         assert any(order.visible_quantity < order.leaves_quantity for order in orders)
         assert any(order.quantity < 5 for order in orders if order.client_order_id == "gtd"), "it was decremented"
@@ -190,7 +213,11 @@ class TestSnapshot:
         assert [book[3] for book in exchange.to_snapshot()[7]] == [0] * len(exchange.statuses), "no order is forgotten"
         assert Exchange.from_snapshot(exchange.to_snapshot()).to_snapshot() == exchange.to_snapshot()
 
-    @pytest.mark.parametrize("exchange", [rich_exchange, backed_exchange], ids=lambda exchange: exchange.__name__)
+    @pytest.mark.parametrize(
+        "exchange",
+        [rich_exchange, backed_exchange, pytest.param(listed_exchange, marks=pytest.mark.campaign)],
+        ids=lambda exchange: exchange.__name__,
+    )
     @pytest.mark.parametrize(
         "nonsense",
         [None, -1, *(pytest.param(more, marks=pytest.mark.campaign) for more in (1, True, 0, 2**63, "~"))],
@@ -207,7 +234,9 @@ class TestSnapshot:
 
     @given(data=st.data())
     def test_a_snapshot_altered_anywhere_is_refused_or_restores_to_what_it_says(self, data):
-        snapshot = copy.deepcopy(data.draw(st.sampled_from((rich_exchange, backed_exchange)))().to_snapshot())
+        snapshot = copy.deepcopy(
+            data.draw(st.sampled_from((rich_exchange, backed_exchange, listed_exchange)))().to_snapshot()
+        )
         for _ in range(data.draw(st.integers(1, 2))):
             place = snapshot
             while True:
@@ -254,8 +283,9 @@ def is_refused(snapshot) -> bool:
 
 
 def scalars(values):
-    """In words, so that they can be sorted, and True is not 1."""
-    return [repr(place[position]) for place, position in scalar_places(values)]
+    """In words, so that they can be sorted, and True is not 1. A row may have nulls at its end, or not."""
+    places = scalar_places(values)
+    return [repr(place[at]) for place, at in places if any(value is not None for value in place[at:])]
 
 
 def go_on(exchange):

@@ -23,7 +23,7 @@ from raftbook.engine import (
 from raftbook.json_format import answers, command_from_fields, command_to_json, report_to_json
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.command_bytes import first_level
-from raftbook.vocabulary.commands import FROZEN_FIELDS, TAIL, without_tail
+from raftbook.vocabulary.commands import FROZEN_FIELDS, NO_QUANTITY, TAIL
 from raftbook.vocabulary.types import NEWEST_LEVEL, ORDER_TYPES
 from tests.engine.dense_flow import DenseFlow
 from tests.engine.side_by_side import SideBySide
@@ -48,6 +48,7 @@ def test_the_rows_name_every_type_and_every_field_of_the_tail():
 @pytest.mark.parametrize("field", TAIL, ids=lambda field: field.name)
 def test_a_field_passes_json_and_the_log_from_its_level_on(field):
     command = PLAIN._replace(**{field.name: a_whole_tail()[field.name]})
+    command = command._replace(quantity=NO_QUANTITY) if command.proceeds else command
     raw, document = encode_command(command), command_to_json(command)
 
     assert command_from_fields(document.pop("op"), document) == command
@@ -59,7 +60,7 @@ def test_a_field_passes_json_and_the_log_from_its_level_on(field):
 def test_an_order_without_a_tail_has_its_frozen_bytes():
     command = NewOrder("A", "b", "c", Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(2, 0))
     assert encode_command(command).hex() == "8c0101" + "614161626163" + "010101" + "820100" + "820200" + "f4f6"
-    assert (FROZEN_FIELDS, without_tail(PEGGED)[:FROZEN_FIELDS]) == (15, PEGGED[:15])
+    assert FROZEN_FIELDS == 15
 
 
 def test_a_tail_that_ends_with_null_is_malformed():

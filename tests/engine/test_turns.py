@@ -71,7 +71,7 @@ def test_a_restore_leaves_turns_for_every_balance_and_every_transfer():
     assert balances
     assert transfers
     of_check, of_restore = turns_of(exchange.check), turns_of(lambda: Exchange.from_snapshot(snapshot))
-    of_orders = 3 * len(exchange.registry.orders) + 1  # One order is in the book, and one is a stop.
+    of_orders = 3 * len(exchange.registry.orders) + live_orders(exchange)
     assert of_restore == of_check + of_orders + len(balances) + len(transfers)
 
 

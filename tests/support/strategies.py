@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
+    NO_QUANTITY,
     TAIL,
     AddAsset,
     AddInstrument,
@@ -18,6 +19,7 @@ from raftbook.vocabulary.commands import (
     Command,
     CreateKey,
     Deposit,
+    NewList,
     NewOrder,
     PromoteNode,
     RaiseLevel,
@@ -39,6 +41,8 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     NEWEST_LEVEL,
     AccountStatus,
+    FeeAsset,
+    ListType,
     Number,
     OrderType,
     Role,
@@ -107,7 +111,22 @@ def values_of(kind):
     return numbers if isinstance(kind, Amount) else st.from_regex(kind.pattern, fullmatch=True)
 
 
-new_orders = with_any_of(orders_without_tail, **{field.name: st.none() | values_of(field.kind) for field in TAIL})
+new_orders = with_any_of(orders_without_tail, **{field.name: st.none() | values_of(field.kind) for field in TAIL}).map(
+    lambda order: order if order.proceeds is None else order._replace(quantity=NO_QUANTITY, spend=None)
+)
+
+
+@st.composite
+def new_lists(draw):
+    """Of any shape. An exit may have no quantity."""
+    orders, list_type = draw(st.lists(new_orders, min_size=1, max_size=3)), draw(st.sampled_from(ListType))
+    symbol, account, late = orders[0].symbol, orders[0].account, orders[0].not_after
+    orders = [order._replace(symbol=symbol, account=account, not_after=None) for order in orders]
+    if list_type is not ListType.OCO and draw(st.booleans()):
+        orders[1:] = [order._replace(quantity=NO_QUANTITY) for order in orders[1:]]
+    return NewList(symbol, account, orders[0].client_order_id[:62], list_type, tuple(orders), late)
+
+
 cancel_orders = st.builds(
     lambda account, name, late: CancelOrder(account, *name, late), identifiers, order_names, not_after
 )
@@ -125,7 +144,7 @@ replace_orders = with_any_of(
     expire_time=optional_times,
 )
 new_instruments = with_any_of(
-    st.builds(AddInstrument, symbols, decimals, decimals, numbers, numbers, not_after, *[st.none()] * 13),
+    st.builds(AddInstrument, symbols, decimals, decimals, numbers, numbers, not_after, *[st.none()] * 14),
     min_quantity=optional_numbers,
     max_quantity=optional_numbers,
     min_notional=optional_numbers,
@@ -139,6 +158,7 @@ new_instruments = with_any_of(
     taker_fee=st.none() | numbers_from_zero,
     fee_account=st.none() | identifiers,
     max_notional=optional_numbers,
+    fee_asset=st.none() | st.sampled_from(FeeAsset),
 )
 key_ids = st.from_regex(r"[a-z0-9]{8,32}", fullmatch=True)
 new_keys = st.builds(
@@ -174,6 +194,7 @@ of_money: st.SearchStrategy[Command] = st.one_of(
 )
 commands: st.SearchStrategy[Command] = st.one_of(
     new_orders,
+    new_lists(),
     cancel_orders,
     replace_orders,
     st.builds(CancelAll, identifiers, st.none() | symbols, st.none() | sides, not_after),

@@ -38,8 +38,8 @@ _AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 
 
 def former_name(client_order_id: bytes, order_id: int) -> bytes:
-    """No valid client order id has a space."""
-    return b"%b %d" % (client_order_id, order_id)
+    """No client order id has the byte 0xff, since UTF-8 has none."""
+    return client_order_id + b"\xff%d" % order_id
 
 
 def _make_room(of_account: dict[bytes, bytes], client_order_id: bytes) -> None:

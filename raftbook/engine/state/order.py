@@ -65,8 +65,9 @@ class Tail:
     def __init__(self, fields: dict[str, object]) -> None:
         self.fields = {name: value for name, value in fields.items() if value is not None}
         values = without_unset([fields.get(name) for name in _TAIL_NAMES], 0)
-        self.plain: list[PlainValue] = decode_plain(encode_plain(values))
-        self.text = b"".join([encode_plain(value) for value in values])
+        array = encode_plain(values)
+        self.plain: list[PlainValue] = decode_plain(array)
+        self.text = array[len(array_head(len(values))) :]
         self.head = array_head(_FIELDS_BEFORE_TAIL + len(values))
         percent = fields.get("trailing_percent")
         self.trailing_percent: int = (percent.to_units(PERCENT_DECIMALS) or 0) if isinstance(percent, Number) else NONE

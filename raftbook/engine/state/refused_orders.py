@@ -45,7 +45,7 @@ from sortedcontainers import SortedDict
 
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import NewList, NewOrder
-from raftbook.vocabulary.types import with_lowest_terms
+from raftbook.vocabulary.types import MAX_INTEGER, with_lowest_terms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -94,12 +94,14 @@ class SortedByExpiry(Protocol):
 class RefusedOrders:
     """All remembered refusals. `accounts` has only accounts with refusals, so it is usually empty."""
 
-    __slots__ = ("accounts", "by_expiry", "last_number")
+    __slots__ = ("accounts", "by_expiry", "by_generation", "last_number")
 
     def __init__(self) -> None:
         self.accounts: dict[str, RefusedOrdersOfAccount] = {}
         # By (not_after, number). Clients choose `not_after`, so an older refusal may expire later.
         self.by_expiry: SortedByExpiry = SortedDict()
+        # By `_place`. An accepted order finds here what it makes needless, and passes over nothing else.
+        self.by_generation = SortedDict()
         self.last_number = 0
 
     def under_id(self, account_name: str, client_order_id: str) -> dict[NewOrder | NewList, RefusedOrder] | None:
@@ -126,6 +128,7 @@ class RefusedOrders:
         account.by_client_order_id.setdefault(first_order(content).client_order_id, {})[content] = refused
         account.oldest_first[refused.number] = refused
         self.by_expiry[not_after, refused.number] = refused
+        self.by_generation[_place(refused)] = refused
         if len(account.oldest_first) > limit_per_account:
             self._forget(next(iter(account.oldest_first.values())))
         elif len(self.by_expiry) > limit:
@@ -140,9 +143,10 @@ class RefusedOrders:
 
     def forget_id(self, account_name: str, client_order_id: str, generation: int) -> None:
         """Forget the refusals under this client order id, since an order of this generation has taken it."""
-        for refused in list((self.under_id(account_name, client_order_id) or {}).values()):
-            if (first_order(refused.content).generation or NONE) <= generation:
-                self._forget(refused)
+        if self.under_id(account_name, client_order_id) is not None:
+            first, last = (account_name, client_order_id), (account_name, client_order_id, generation, MAX_INTEGER)
+            for place in list(self.by_generation.irange(first, last)):
+                self._forget(self.by_generation[place])
 
     def forget_expired(self, time: int) -> None:
         """Forget what is not to be remembered at log time `time` (ns). O(log remembered) for each, O(1) without any."""
@@ -163,11 +167,17 @@ class RefusedOrders:
         if not account.oldest_first:
             del self.accounts[content.account]
         del self.by_expiry[refused.not_after, refused.number]
+        del self.by_generation[_place(refused)]
 
     def __iter__(self) -> Iterator[RefusedOrder]:
         """Every refusal, sorted by account, each account's oldest first. O(n)."""
         for _, account in sorted(self.accounts.items()):
             yield from account.oldest_first.values()
+
+
+def _place(refused: RefusedOrder) -> tuple[str, str, int, int]:
+    order = first_order(refused.content)
+    return order.account, order.client_order_id, order.generation or NONE, refused.number
 
 
 def first_order(content: NewOrder | NewList) -> NewOrder:

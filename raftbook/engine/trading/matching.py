@@ -2,8 +2,7 @@
 
 This is the one place where an order trades with the book (auction.py lets a whole book trade with itself). `arrive`
 runs an order that is in no book: a new one, one that lost its place by a replace, an elected stop, or an exit. The
-rules are
-those of every price-time market (Nasdaq Equity 4, Rule 4757; CME's FIFO):
+rules are those of every price-time market (Nasdaq Equity 4, Rule 4757; CME's FIFO):
 
 1. The best price first, and at one price whoever has waited longest.
 2. A trade prints at the price of the order that was resting.

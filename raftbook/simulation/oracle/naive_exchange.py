@@ -4,8 +4,8 @@ It takes the same commands as `raftbook.engine.Exchange` and returns the same ev
 keeps everything in lists, which it searches from end to end. It leaves out the text of a refusal (`Rejection.detail`).
 
     naive_exchange.py    the log, and what each command does
-    naive_terms.py       what a new or replaced order says, and why it is refused
-    naive_matching.py    how orders trade, which stops follow, auctions
+    naive_terms.py       what a new or replaced order or a list says, and why it is refused
+    naive_matching.py    how orders trade, which stops and exits follow, auctions
     naive_records.py     orders, books, and the events
     naive_money.py       assets, balances, fees and transfers
     naive_members.py     API keys and nodes of the cluster
@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftbook.simulation.oracle.naive_matching import arrive, auction_of, change_status, elect_stops, uncross
+from raftbook.simulation.oracle.naive_matching import auction_of, change_status, run_queue, start, uncross
 from raftbook.simulation.oracle.naive_members import NaiveKeys, NaiveNodes
 from raftbook.simulation.oracle.naive_money import FundedRecords, NaiveMoney
 from raftbook.simulation.oracle.naive_records import (
@@ -28,9 +28,15 @@ from raftbook.simulation.oracle.naive_records import (
     content_of,
     refuse_unless,
 )
-from raftbook.simulation.oracle.naive_terms import judge_instrument, judge_new_order, judge_replaced_order
+from raftbook.simulation.oracle.naive_terms import (
+    SIZES,
+    judge_instrument,
+    judge_list,
+    judge_new_order,
+    judge_replaced_order,
+)
 from raftbook.vocabulary import commands
-from raftbook.vocabulary.commands import Command, Entry, NewOrder
+from raftbook.vocabulary.commands import Command, Entry, NewList, NewOrder
 from raftbook.vocabulary.events import (
     AccountEvent,
     AuctionEvent,
@@ -63,7 +69,7 @@ class NaiveExchange(FundedRecords):
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
         self._executed: set[tuple[str, int]] = set()  # Every (origin, sequence) there was.
-        self._refusals: list[tuple[NewOrder, Reason, int]] = []
+        self._refusals: list[tuple[NewOrder | NewList, Reason, int]] = []
         """Refused orders, why, and until when they are remembered; the oldest first."""
 
     # The log.
@@ -119,13 +125,12 @@ class NaiveExchange(FundedRecords):
         try:
             order = self._carry_out(command)
             for book in self.books.values():
-                elect_stops(self, book)
+                run_queue(self, book)
         except RefusedError as refused:
             order = self._reject(command, refused)
             accepted = False
         events, self.events = tuple(self.events), []
-        state = None if order is None else order.state()
-        return Execution(origin, sequence, self.log_index, self.time, accepted, state, events)
+        return Execution(origin, sequence, self.log_index, self.time, accepted, _states(order), events)
 
     def _of_this_level(self, command: Command) -> Command:
         """What the command is at the feature level."""
@@ -136,16 +141,18 @@ class NaiveExchange(FundedRecords):
             return commands.Malformed("wrong number of fields for this command type")
         return command
 
-    def _carry_out(self, command: Command) -> NaiveOrder | None:
-        """Returns the order that the command places or names."""
-        # The first four may be copies of what is known, whenever they come.
+    def _carry_out(self, command: Command) -> NaiveOrder | list[NaiveOrder] | None:
+        """Returns the order that the command places or names, or the orders of a list."""
+        # The first five may be copies of what is known, whenever they come.
         if not isinstance(
-            command, NewOrder | commands.Deposit | commands.Withdraw | commands.Transfer | commands.Malformed
+            command, NewOrder | NewList | commands.Deposit | commands.Withdraw | commands.Transfer | commands.Malformed
         ):
             self._refuse_late(command)
         match command:
             case NewOrder():
-                return self._new_order(command)
+                return self._enter(command)[0]
+            case NewList():
+                return self._enter(command)
             case commands.CancelOrder():
                 return self._cancel_order(command)
             case commands.ReplaceOrder():
@@ -194,14 +201,12 @@ class NaiveExchange(FundedRecords):
                 raise RefusedError(Reason.MALFORMED)
         return None
 
-    def _reject(self, command: Command, refused: RefusedError) -> NaiveOrder | None:
+    def _reject(self, command: Command, refused: RefusedError) -> NaiveOrder | list[NaiveOrder] | None:
         """Returns the order that the refused command names."""
-        order, symbol = None, getattr(command, "symbol", None)
+        order, symbol = refused.order, getattr(command, "symbol", None)
         if isinstance(command, commands.CancelOrder | commands.ReplaceOrder):
             order = self.known(command.account, command.order_id, command.client_order_id)
             symbol = None if order is None else order.command.symbol
-        elif isinstance(command, NewOrder) and refused.reason is Reason.DUPLICATE_CLIENT_ORDER_ID:
-            order = self.known(command.account, None, command.client_order_id)
         self.tell_of(
             symbol if symbol in self.books else None,
             Rejection,
@@ -211,50 +216,79 @@ class NaiveExchange(FundedRecords):
             order=None if order is None else order.state(),
             duplicate=refused.duplicate,
         )
-        return order
+        return [] if isinstance(command, NewList) else order
 
-    # New orders.
+    # New orders and lists.
 
-    def _new_order(self, command: NewOrder) -> NaiveOrder:
-        known = self.known(command.account, None, command.client_order_id)
-        if known is not None:
-            return self._repeated_order(command, known)
+    def _enter(self, command: NewOrder | NewList) -> list[NaiveOrder]:
+        """The orders that the command places or repeats."""
+        entered = _orders_of(command)
+        latest = [self.known(command.account, None, order.client_order_id) for order in entered]
+        used = {
+            place: known
+            for place, known in enumerate(latest)
+            if known is not None and _generation(known.command) >= _generation(entered[place])
+        }
+        if used:
+            return self._repeat(command, used)
         self._refuse_again(command)
         self._refuse_late(command)
         try:
+            _refuse_live(latest)
             self._refuse_blocked(command.account)
-            order = judge_new_order(self, self._book(command.symbol), command)
+            book = self._book(command.symbol)
+            orders = (
+                judge_list(self, book, command)
+                if isinstance(command, NewList)
+                else [judge_new_order(self, book, command)]
+            )
+            self.money.refuse_without_funds(orders)
         except RefusedError as refused:
             self._remember_refusal(command, refused.reason)
             raise
-        self._refusals = [refusal for refusal in self._refusals if not _is_same_id(refusal[0], command)]
-        self.order_count += 1
-        self.orders.append(order)
-        self.tell_order(EventKind.ORDER_ACCEPTED, order)
-        if order.status is OrderStatus.UNTRIGGERED:
-            self.note_arrival(order)
-            self.book_of(order).untriggered.append(order)
-        else:
-            arrive(self, order)
-        return order
+        for order in orders:
+            self._forget_refusals(order.command)
+            self.order_count += 1
+            self.orders.append(order)
+            self.tell_order(EventKind.ORDER_ACCEPTED, order)
+        start(self, orders)
+        return orders
 
-    def _repeated_order(self, command: NewOrder, known: NaiveOrder) -> NaiveOrder:
+    def _repeat(self, command: NewOrder | NewList, used: dict[int, NaiveOrder]) -> list[NaiveOrder]:
+        """`used` has the orders that have its client order ids, by the places of these ids in the command."""
+        entered, first = _orders_of(command), used[min(used)]
+        is_copy = all(self._is_same(entered[place], known) for place, known in used.items())
+        if isinstance(command, NewList):
+            of_list = {
+                order.order_id - first.list_id: order
+                for order in self.orders
+                if first.list_id and order.list_id == first.list_id
+            }
+            is_named_so = (first.list_type, first.client_list_id) == (command.list_type, command.client_list_id)
+            is_copy = is_copy and is_named_so and used == of_list and len(entered) == SIZES[command.list_type]
+        elif first.list_id is not None:
+            is_copy = False
+        if not is_copy:
+            raise RefusedError(Reason.DUPLICATE_CLIENT_ORDER_ID, first)
+        for known in used.values():
+            self.tell_order(EventKind.ORDER_ACCEPTED, known, duplicate=True)
+        return list(used.values())
+
+    def _is_same(self, command: NewOrder, known: NaiveOrder) -> bool:
         # The same mode of self-trade prevention may be named in one of them, and be the instrument's in the other.
         mode = command.self_trade_prevention or self.book_of(known).instrument.self_trade_prevention
         first, again = (content_of(order._replace(self_trade_prevention=None)) for order in (known.command, command))
-        refuse_unless(again == first and mode is known.self_trade_prevention, Reason.DUPLICATE_CLIENT_ORDER_ID)
-        self.tell_order(EventKind.ORDER_ACCEPTED, known, duplicate=True)
-        return known
+        return again == first and mode is known.self_trade_prevention
 
-    def _refuse_again(self, command: NewOrder) -> None:
+    def _refuse_again(self, command: NewOrder | NewList) -> None:
         """A copy of an order that was refused, while the time of any copy answered so far has not passed."""
         self._refusals = [refusal for refusal in self._refusals if self.time <= refusal[2]]
         for place, (refused, reason, last_moment) in enumerate(self._refusals):
-            if _is_same_id(refused, command) and content_of(refused) == content_of(command):
+            if _id_of(refused) == _id_of(command) and content_of(refused) == content_of(command):
                 self._refusals[place] = (refused, reason, max(last_moment, command.not_after or 0))
                 raise RefusedError(reason, duplicate=True)
 
-    def _remember_refusal(self, command: NewOrder, reason: Reason) -> None:
+    def _remember_refusal(self, command: NewOrder | NewList, reason: Reason) -> None:
         if command.not_after is None:
             return
         self._refusals.append((command, reason, command.not_after))
@@ -263,6 +297,13 @@ class NaiveExchange(FundedRecords):
             self._refusals.remove(of_account[0])
         elif self.feature_level > 1 and len(self._refusals) > 50 * self.closed_orders_kept:
             self._refusals.remove(min(self._refusals, key=lambda refusal: refusal[2]))
+
+    def _forget_refusals(self, accepted: NewOrder) -> None:
+        self._refusals = [
+            refusal
+            for refusal in self._refusals
+            if _id_of(refusal[0]) != _id_of(accepted) or _generation(refusal[0]) > _generation(accepted)
+        ]
 
     # Changes and cancels.
 
@@ -279,6 +320,17 @@ class NaiveExchange(FundedRecords):
         if wanted.quantity <= order.filled_quantity:
             self.cancel(order, Reason.REPLACED_TO_ZERO)
             return order
+        changes = {order: wanted}
+        if wanted.quantity != order.quantity:
+            for other in self.other_of_pair(order):
+                only_quantity = commands.ReplaceOrder(command.account, other.order_id, None, None, command.quantity)
+                changes[other] = judge_replaced_order(self, other, only_quantity)
+        self.money.refuse_without_funds(list(changes.values()))
+        start(self, [one for one, to_be in changes.items() if self._change(one, to_be)])
+        return order
+
+    def _change(self, order: NaiveOrder, wanted: NaiveOrder) -> bool:
+        """Returns whether the order has lost its place."""
         order.fees = wanted.fees
         terms = (wanted.price, wanted.stop_price, wanted.display_quantity, wanted.expire_time)
         is_lower = terms == (order.price, order.stop_price, order.display_quantity, order.expire_time) and (
@@ -289,24 +341,22 @@ class NaiveExchange(FundedRecords):
         else:
             order.price, order.stop_price, order.display_quantity, order.expire_time = terms
             order.quantity, order.tip = wanted.quantity, None
+            if order.status is OrderStatus.UNTRIGGERED:
+                order.trailing_since = None
+            self.book_of(order).remove(order)
         self.tell_order(EventKind.ORDER_REPLACED, order)
-        if not is_lower and order.status is OrderStatus.UNTRIGGERED:
-            self.note_arrival(order)
-        elif not is_lower:
-            self.book_of(order).resting.remove(order)
-            arrive(self, order)
-        return order
+        return not is_lower
 
     def _cancel_all(self, command: commands.CancelAll) -> None:
         account, symbol, side, _ = command
         if symbol is not None:
             refuse_unless(self._book(symbol).status is not TradingStatus.CLOSED, Reason.INSTRUMENT_CLOSED)
-        canceled_count = 0
+        live_count = len(self.live(account))
         for order in self.live(account):
             is_named = symbol in (None, order.command.symbol) and side in (None, order.command.side)
             if is_named and self.book_of(order).status is not TradingStatus.CLOSED:
                 self.cancel(order, Reason.MASS_CANCEL)
-                canceled_count += 1
+        canceled_count = live_count - len(self.live(account))
         self.tell(MassCanceled, EventKind.MASS_CANCELED, account, symbol, side, canceled_count)
 
     def _add_instrument(self, command: commands.AddInstrument) -> None:
@@ -314,14 +364,14 @@ class NaiveExchange(FundedRecords):
         if book is not None:
             gives_assets = command.base_asset is not None or command.quote_asset is not None
             has_none = book.instrument.base_asset is None
-            is_still = book.status is TradingStatus.CLOSED and book.resting + book.untriggered == []
+            is_still = book.status is TradingStatus.CLOSED and book not in map(self.book_of, self.live())
             refuse_unless(gives_assets and has_none and is_still, Reason.INSTRUMENT_EXISTS)
         instrument = judge_instrument(command, self.money.assets)
         if book is None:
             book = self.books[command.symbol] = NaiveBook(instrument)
         else:
             without_money = instrument._replace(
-                base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None
+                base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None
             )
             refuse_unless(without_money == book.instrument, Reason.INSTRUMENT_EXISTS)
             book.instrument = instrument
@@ -372,9 +422,29 @@ class NaiveExchange(FundedRecords):
         return order
 
     def all_orders(self, *, open_only: bool) -> list[OrderState]:
-        """Of every account, by order id; an untriggered stop counts as open."""
+        """Of every account, by order id; every live order counts as open."""
         return [order.state() for order in (self.live() if open_only else self.orders)]
 
 
-def _is_same_id(one: NewOrder, other: NewOrder) -> bool:
-    return (one.account, one.client_order_id) == (other.account, other.client_order_id)
+def _refuse_live(earlier_generations: list[NaiveOrder | None]) -> None:
+    for known in earlier_generations:
+        if known is not None and known.is_live:
+            raise RefusedError(Reason.DUPLICATE_CLIENT_ORDER_ID, known)
+
+
+def _orders_of(command: NewOrder | NewList) -> tuple[NewOrder, ...]:
+    return command.orders if isinstance(command, NewList) else (command,)
+
+
+def _id_of(command: NewOrder | NewList) -> tuple[str, str]:
+    return command.account, _orders_of(command)[0].client_order_id
+
+
+def _generation(command: NewOrder | NewList) -> int:
+    return _orders_of(command)[0].generation or 0
+
+
+def _states(named: NaiveOrder | list[NaiveOrder] | None) -> OrderState | tuple[OrderState, ...] | None:
+    if isinstance(named, list):
+        return tuple(order.state() for order in named)
+    return None if named is None else named.state()

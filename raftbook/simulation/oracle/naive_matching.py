@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter
 
-from raftbook.simulation.oracle.naive_records import LARGEST, NaiveBook, NaiveOrder, NaiveRecords
+from raftbook.simulation.oracle.naive_records import LARGEST, STOPS, NaiveBook, NaiveOrder, NaiveRecords
 from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Indication
 from raftbook.vocabulary.types import (
     EventKind,
@@ -19,12 +19,24 @@ from raftbook.vocabulary.types import (
 )
 
 
+def start(records: NaiveRecords, orders: list[NaiveOrder]) -> None:
+    """An order or a pair, which is nowhere yet: stops begin to wait, and then the other order arrives."""
+    for order in sorted(orders, key=lambda order: order.status is OrderStatus.OPEN):
+        if order.status is OrderStatus.UNTRIGGERED:
+            records.note_arrival(order)
+            records.book_of(order).untriggered.append(order)
+        elif order.status is OrderStatus.OPEN:
+            arrive(records, order)
+
+
 def arrive(records: NaiveRecords, order: NaiveOrder) -> None:
     """An order that is in no book comes to it: trades, then rests or is canceled; in an auction it joins the others."""
     book = records.book_of(order)
     records.note_arrival(order)
     if book.status is TradingStatus.AUCTION:
         _rest(records, order)
+    elif order.command.post_only and book.makers_for(order):
+        records.cancel(order, Reason.POST_ONLY_WOULD_TRADE)
     elif order.command.time_in_force is TimeInForce.FOK and not _could_fill(book, order):
         records.cancel(order, Reason.FOK)
     else:
@@ -53,12 +65,20 @@ def _take(records: NaiveRecords, book: NaiveBook, order: NaiveOrder) -> None:
         return
     if stopped_by is Reason.VOLATILITY:
         change_status(records, book, TradingStatus.AUCTION, Reason.VOLATILITY)
-    if order.leaves_quantity == 0:
+    if order.leaves_quantity == 0 and order.runs_out is not None:
+        records.cancel(order, order.runs_out)
+    elif order.leaves_quantity == 0:
         records.close(order, OrderStatus.FILLED)
     elif order.may_rest and stopped_by is not Reason.OUT_OF_RANGE:
         _rest(records, order)
     else:
-        records.cancel(order, stopped_by or (Reason.NO_LIQUIDITY if order.price is None else Reason.IOC))
+        records.cancel(order, stopped_by or _why_it_cannot_stay(order))
+
+
+def _why_it_cannot_stay(order: NaiveOrder) -> Reason:
+    if order.is_priced_stop:
+        return Reason.MARKET_PROTECTION
+    return Reason.NO_LIQUIDITY if order.price is None else Reason.IOC
 
 
 def _could_fill(book: NaiveBook, order: NaiveOrder) -> bool:
@@ -82,17 +102,19 @@ def _could_fill(book: NaiveBook, order: NaiveOrder) -> bool:
     return taker.leaves_quantity == 0
 
 
-def sellers_for(book: NaiveBook, order: NaiveOrder) -> list[NaiveOrder]:
-    """Those that a market order could buy from as the book stands, the best first."""
+def within_reach(book: NaiveBook, order: NaiveOrder) -> tuple[list[NaiveOrder], Reason]:
+    """Those that a market order could trade with as the book stands, the best first, and why there are no more."""
     found: list[NaiveOrder] = []
     makers = book.makers_for(order)
     for maker in makers:
         stopped_by = obstacle(book, order, maker, makers[0].limit, book.last_price)
         if stopped_by is None:
             found.append(maker)
+        elif stopped_by is Reason.MARKET_PROTECTION:
+            return found, stopped_by
         elif stopped_by is not Reason.SELF_TRADE:
             break
-    return found
+    return found, Reason.NO_LIQUIDITY
 
 
 def obstacle(
@@ -123,6 +145,7 @@ def _prevent(records: NaiveRecords, maker: NaiveOrder, taker: NaiveOrder) -> Non
             else:
                 order.lower_to(order.quantity - both)
                 records.tell_order(EventKind.ORDER_RESTATED, order, Reason.SELF_TRADE, other)
+                records.end(records.others(order), Reason.SELF_TRADE, other)
         return
     if taker.self_trade_prevention is not SelfTradePrevention.CANCEL_NEWEST:
         records.cancel(maker, Reason.SELF_TRADE, taker)
@@ -153,24 +176,53 @@ def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
         book.resting.append(order)
 
 
-def elect_stops(records: NaiveRecords, book: NaiveBook) -> None:
-    """Runs after every command. Triggered stops are executed one by one, and those that their trades trigger follow."""
-    elected: list[NaiveOrder] = []
+def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
+    """Runs after every command. Exits and triggered stops take their turns, and those that their trades cause follow.
+
+    A filled entry stands in the queue for its exits.
+    """
+    queue: list[NaiveOrder] = []
     while book.status in (TradingStatus.TRADING, TradingStatus.AUCTION):
-        last = book.last_price
-        if last is not None:
-            through = [(-abs((stop.stop_price or 0) - last), stop.arrival, stop) for stop in book.untriggered]
-            for _, _, stop in sorted(through):
-                stop_price = stop.stop_price or 0
-                if last >= stop_price if stop.buys else last <= stop_price:
-                    book.untriggered.remove(stop)
-                    elected.append(stop)
-        if not elected:
+        queue += book.filled_entries + _triggered(records, book)
+        book.filled_entries = []
+        if not queue:
             break
-        order = elected.pop(0)
-        order.status = OrderStatus.OPEN
-        records.tell_order(EventKind.ORDER_TRIGGERED, order)
-        arrive(records, order)
+        order = queue.pop(0)
+        if order.status is OrderStatus.FILLED:
+            exits = records.others(order)
+            for one in exits:
+                one.status = OrderStatus.UNTRIGGERED if one.command.order_type in STOPS else OrderStatus.OPEN
+                records.tell_order(EventKind.ORDER_ACTIVATED, one)
+            start(records, exits)
+        elif order.is_live:
+            order.status = OrderStatus.OPEN
+            records.tell_order(EventKind.ORDER_TRIGGERED, order)
+            records.end(records.other_of_pair(order), Reason.OCO)
+            arrive(records, order)
+
+
+def _triggered(records: NaiveRecords, book: NaiveBook) -> list[NaiveOrder]:
+    """Every stop looks at the last trade. Those that are triggered leave the others, in the order of their turns."""
+    last = book.last_price
+    if last is None:
+        return []
+    found: list[tuple[int, int, NaiveOrder]] = []
+    for stop in sorted(book.untriggered, key=attrgetter("arrival")):
+        if stop.trailing_since is not None:
+            stop.best = min(stop.best, last) if stop.buys else max(stop.best, last)
+            price = book.trigger_price(stop)
+            if last >= price if stop.buys else last <= price:
+                found.append((-abs(price - last), stop.arrival, stop))
+        elif stop.stop_price is not None and not stop.is_reached(last):
+            continue
+        elif stop.trailing:
+            stop.trailing_since, stop.best = records.time, last
+            records.tell_order(EventKind.ORDER_RESTATED, stop, Reason.TRAILING)
+        else:
+            found.append((-abs((stop.stop_price or 0) - last), stop.arrival, stop))
+    for _, _, stop in found:
+        book.untriggered.remove(stop)
+    return [stop for _, _, stop in sorted(found)]
 
 
 # Auctions.
@@ -248,10 +300,8 @@ def uncross(records: NaiveRecords, book: NaiveBook) -> None:
         _tell_uncrossed(records, book, auction._replace(quantity=min(traded, LARGEST)))
         auction = auction_of(book)
     for order in sorted(book.resting, key=lambda order: order.order_id):
-        if order.price is None:
-            records.cancel(order, Reason.NO_LIQUIDITY)
-        elif order.command.time_in_force is TimeInForce.IOC:
-            records.cancel(order, Reason.IOC)
+        if not order.may_rest:
+            records.cancel(order, _why_it_cannot_stay(order))
 
 
 def _tell_uncrossed(records: NaiveRecords, book: NaiveBook, auction: Indication) -> None:

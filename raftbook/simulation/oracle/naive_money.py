@@ -18,7 +18,7 @@ from raftbook.simulation.oracle.naive_records import (
 from raftbook.vocabulary.commands import AddAsset, Deposit, SetCredit, SetFees, Transfer, Withdraw
 from raftbook.vocabulary.events import AccountEvent, AssetEvent, FeesEvent, TransferEvent
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord
-from raftbook.vocabulary.types import EventKind, Number, Reason, TransferType
+from raftbook.vocabulary.types import EventKind, FeeAsset, Number, Reason, TransferType
 
 NS_PER_30_DAYS: Final = 30 * 24 * 60 * 60 * 10**9
 WHOLE_FEE: Final = 1_000_000
@@ -32,7 +32,7 @@ _Answered = tuple[Deposit | Withdraw | Transfer, int, Reason | None]
 class FundedRecords(NaiveRecords):
     money: NaiveMoney
 
-    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[Number | None, ...]:
+    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
         return self.money.settle(maker, taker, price, quantity)
 
 
@@ -51,7 +51,7 @@ class NaiveMoney:
     # What an account has.
 
     def _held(self, account: str, asset: str) -> int:
-        return sum(amount for held_asset, amount in map(self._hold, self._records.live(account)) if held_asset == asset)
+        return self._holds(self._records.live(account))[asset]
 
     def _free(self, account: str, asset: str) -> int:
         key = (account, asset)
@@ -86,46 +86,84 @@ class NaiveMoney:
             return None
         return self._own_fees.get((instrument.symbol, account), (instrument.maker_fee, instrument.taker_fee))
 
-    def _hold(self, order: NaiveOrder) -> tuple[str | None, int]:
-        """The asset, and how much of it the order holds."""
+    def _in_base(self, book: NaiveBook, quantity: int) -> int:
+        return self._exact(quantity, book.instrument.quantity_decimals, book.instrument.base_asset)
+
+    def _needs(self, order: NaiveOrder) -> int:
+        """What the order would hold alone: of the quote asset if it buys, else of the base asset."""
         book = self._records.book_of(order)
-        instrument = book.instrument
-        if order.fees is None:
-            return None, 0
         if not order.buys:
-            return instrument.base_asset, self._exact(
-                order.leaves_quantity, instrument.quantity_decimals, instrument.base_asset
-            )
+            return self._in_base(book, order.leaves_quantity)
         if order.price is None:
-            return instrument.quote_asset, 0  # It was looked at before it was accepted, and does not wait.
+            return order.costs
         cost = self.cost(book, order.price, order.leaves_quantity)
-        return instrument.quote_asset, cost + cost * max(0, *order.fees) // WHOLE_FEE
+        return cost if book.instrument.fee_asset else cost + _highest_fee(order, cost)
 
-    def refuse_without_funds(self, order: NaiveOrder, needed: int | None, before: NaiveOrder | None) -> None:
-        """`needed` is for an order without a price. `before` is the order that this one replaces."""
-        asset, hold = self._hold(order)
-        if asset is not None:
-            free = self._free(order.command.account, asset) + (0 if before is None else self._hold(before)[1])
-            refuse_unless((hold if needed is None else needed) <= free, Reason.INSUFFICIENT_FUNDS)
+    def sure_to_bring(self, entry: NaiveOrder) -> int:
+        """Of the base asset if it buys, else of the quote asset."""
+        book = self._records.book_of(entry)
+        if entry.buys:
+            amount = self._in_base(book, entry.leaves_quantity)
+            return amount - _highest_fee(entry, amount) if book.instrument.fee_asset else amount
+        amount = self.cost(book, entry.price or 0, entry.leaves_quantity)
+        return amount - _highest_fee(entry, amount)
 
-    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[Number | None, ...]:
-        """Both have traded. Returns the fees of maker and taker."""
+    def quantity_brought(self, entry: NaiveOrder) -> int:
+        """The whole lots that a buy is sure to bring."""
+        book = self._records.book_of(entry)
+        lot = book.instrument.lot_size
+        return self.sure_to_bring(entry) // self._in_base(book, lot) * lot
+
+    def _holds(self, orders: list[NaiveOrder]) -> Counter[str | None]:
+        """What these live orders hold, by asset. They have all live orders of their lists."""
+        held: Counter[str | None] = Counter()
+        groups: dict[int, list[NaiveOrder]] = {}
+        for order in orders:
+            if order.fees is not None:
+                groups.setdefault(order.list_id or order.order_id, []).append(order)
+        for group in groups.values():
+            instrument = self._records.book_of(group[0]).instrument
+            asset = {True: instrument.quote_asset, False: instrument.base_asset}
+            entries, rest = [one for one in group if one.is_entry], [one for one in group if not one.is_entry]
+            for entry in entries:
+                held[asset[entry.buys]] += self._needs(entry)
+            if rest:
+                paid = sum(self.sure_to_bring(entry) for entry in entries if entry.buys != rest[0].buys)
+                held[asset[rest[0].buys]] += max(0, max(map(self._needs, rest)) - paid)
+        return held
+
+    def refuse_without_funds(self, orders: list[NaiveOrder]) -> None:
+        """These orders are new, or stand for the live ones that have their ids."""
+        if orders[0].fees is None:
+            return
+        account, ids = orders[0].command.account, [order.order_id for order in orders]
+        kept = [order for order in self._records.live(account) if order.order_id not in ids]
+        refuse_unless(all(self._needs(order) <= LARGEST for order in orders), Reason.INSUFFICIENT_FUNDS)
+        for asset, amount in self._holds(kept + orders).items():
+            key = (account, asset or "")
+            refuse_unless(amount <= self._balances[key] + self._credit_limits[key], Reason.INSUFFICIENT_FUNDS)
+
+    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
+        """Both have traded. Returns the fees of maker and taker, and their assets where the trade names them."""
         book = self._records.book_of(taker)
         instrument = book.instrument
         base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
         if base is None or quote is None or fee_account is None or maker.fees is None or taker.fees is None:
-            return None, None
-        cost, traded = self.cost(book, price, quantity), self._exact(quantity, instrument.quantity_decimals, base)
-        taker_fee = cost * taker.fees[1] // WHOLE_FEE
-        maker_fee = cost * abs(maker.fees[0]) // WHOLE_FEE
+            return ()
+        amounts = {quote: self.cost(book, price, quantity), base: self._in_base(book, quantity)}
+        of_maker, of_taker = (base if order.buys and instrument.fee_asset else quote for order in (maker, taker))
+        taker_fee = amounts[of_taker] * taker.fees[1] // WHOLE_FEE
+        maker_fee = amounts[of_maker] * abs(maker.fees[0]) // WHOLE_FEE
         if maker.fees[0] < 0:
             maker_fee = -min(maker_fee, taker_fee)
-        for order, fee in ((maker, maker_fee), (taker, taker_fee)):
+        for order, fee, asset in ((maker, maker_fee, of_maker), (taker, taker_fee, of_taker)):
             direction = 1 if order.buys else -1
-            self._balances[order.command.account, base] += direction * traded
-            self._balances[order.command.account, quote] -= direction * cost + fee
-            self._balances[fee_account, quote] += fee
-        return Number(maker_fee, self.assets[quote]), Number(taker_fee, self.assets[quote])
+            self._balances[order.command.account, base] += direction * amounts[base]
+            self._balances[order.command.account, quote] -= direction * amounts[quote]
+            self._balances[order.command.account, asset] -= fee
+            self._balances[fee_account, asset] += fee
+        fees = Number(maker_fee, self.assets[of_maker]), Number(taker_fee, self.assets[of_taker])
+        return (*fees, of_maker, of_taker) if instrument.fee_asset else fees
 
     # Commands.
 
@@ -242,7 +280,7 @@ class NaiveMoney:
     def set_fees(self, book: NaiveBook, command: SetFees) -> None:
         instrument, account = book.instrument, command.account
         refuse_unless(instrument.base_asset is not None, Reason.INVALID_INSTRUMENT)
-        fees = judge_fees(command.maker_fee, command.taker_fee)
+        fees = judge_fees(instrument.fee_asset, command.maker_fee, command.taker_fee)
         if account is None:
             book.instrument = instrument._replace(maker_fee=fees[0], taker_fee=fees[1])
         elif command.maker_fee is None and command.taker_fee is None:
@@ -253,8 +291,13 @@ class NaiveMoney:
         self._records.tell_of(instrument.symbol, FeesEvent, EventKind.FEES_CHANGED, *told, account)
 
 
-def judge_fees(*fees: Number | None) -> tuple[int, int]:
+def _highest_fee(order: NaiveOrder, amount: int) -> int:
+    return amount * max(0, *order.fees or (0,)) // WHOLE_FEE
+
+
+def judge_fees(fee_asset: FeeAsset | None, *fees: Number | None) -> tuple[int, int]:
     """(maker, taker) in ten-thousandths of a percent."""
     maker, taker = (in_units(fee or Number(0, 0), 4, Reason.INVALID_INSTRUMENT) for fee in fees)
     refuse_unless(-WHOLE_FEE <= maker <= WHOLE_FEE and 0 <= taker <= WHOLE_FEE, Reason.INVALID_INSTRUMENT)
+    refuse_unless(maker >= 0 or fee_asset is not FeeAsset.RECEIVED, Reason.INVALID_INSTRUMENT)
     return maker, taker

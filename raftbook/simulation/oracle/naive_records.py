@@ -7,14 +7,17 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from fractions import Fraction
+from math import ceil
 from operator import attrgetter
 from typing import Any, Final
 
-from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.commands import FROZEN_FIELDS, NewList, NewOrder
 from raftbook.vocabulary.events import NO_INDICATION, Event, Indication, InstrumentEvent, OrderEvent, OrderState, Trade
 from raftbook.vocabulary.records import AccountRecord, Instrument
 from raftbook.vocabulary.types import (
+    LIVE_STATUSES,
     EventKind,
+    ListType,
     Number,
     OrderStatus,
     OrderType,
@@ -23,6 +26,7 @@ from raftbook.vocabulary.types import (
     Side,
     TimeInForce,
     TradingStatus,
+    Trigger,
 )
 
 LARGEST: Final = 2**63 - 1
@@ -33,11 +37,15 @@ LASTING: Final = (TimeInForce.GTC, TimeInForce.DAY, TimeInForce.GTD)
 
 
 class RefusedError(Exception):
-    """Why a command is refused; `duplicate` where it is the copy of one that was refused before."""
+    """Why a command is refused; `duplicate` where it is the copy of one that was refused before.
 
-    def __init__(self, reason: Reason, *, duplicate: bool = False) -> None:
+    `order` is the one that has its client order id.
+    """
+
+    def __init__(self, reason: Reason, order: NaiveOrder | None = None, *, duplicate: bool = False) -> None:
         super().__init__(reason)
         self.reason = reason
+        self.order = order
         self.duplicate = duplicate
 
 
@@ -48,15 +56,22 @@ def refuse_unless(condition: bool, reason: Reason) -> None:
 
 def in_units(number: Number, decimals: int, too_precise: Reason) -> int:
     """The number as an integer with these decimals, never rounded."""
-    units = Fraction(number.mantissa, 10**number.decimals) * 10**decimals
-    refuse_unless(units.denominator == 1, too_precise)
+    units, rest = divmod(number.mantissa * 10**decimals, 10**number.decimals)
+    refuse_unless(rest == 0, too_precise)
     return int(units)
+
+
+def value_of(field: object) -> object:
+    """A number without regard to its decimals. Any other field stays as it is."""
+    return Fraction(field.mantissa, 10**field.decimals) if isinstance(field, Number) else field
 
 
 def content_of(command: Any) -> tuple[object, ...]:
     """What must be the same in two commands for the later to be a copy: all but `not_after`, numbers by their value."""
     fields = command._replace(not_after=None)
-    return type(command), *(Fraction(f.mantissa, 10**f.decimals) if isinstance(f, Number) else f for f in fields)
+    if isinstance(command, NewList):
+        fields = fields._replace(orders=tuple(map(content_of, command.orders)))
+    return type(command), *map(value_of, fields)
 
 
 @dataclass(slots=True, eq=False)
@@ -64,7 +79,9 @@ class NaiveOrder:
     """An order that was accepted. `arrival` is its place in the queue of its price, the lowest first.
 
     `tip` is what the book shows of an iceberg, and None for every other order and while it is in no book. `fees` are
-    (maker, taker) where orders are backed by money.
+    (maker, taker) where orders are backed by money. `best` is the best last trade that a trailing stop has seen.
+    `runs_out` is why an order for an amount is canceled when it has traded its quantity. `costs` is what a market buy
+    holds when it arrives.
     """
 
     order_id: int
@@ -81,10 +98,39 @@ class NaiveOrder:
     filled_quantity: int = 0
     notional: int = 0
     tip: int | None = None
+    list_id: int | None = None
+    client_list_id: str | None = None
+    list_type: ListType | None = None
+    trailing_since: int | None = None
+    best: int = 0
+    runs_out: Reason | None = None
+    costs: int = 0
 
     @property
     def is_live(self) -> bool:
-        return self.status in (OrderStatus.OPEN, OrderStatus.UNTRIGGERED)
+        return self.status in LIVE_STATUSES
+
+    @property
+    def is_entry(self) -> bool:
+        return self.order_id == self.list_id and self.list_type is not ListType.OCO
+
+    @property
+    def is_priced_stop(self) -> bool:
+        """Whether it is a `stop` that got a price because it buys with money."""
+        return self.command.order_type is OrderType.STOP and self.price is not None
+
+    @property
+    def trailing(self) -> int:
+        """In hundredths of a percent; 0 if it does not trail."""
+        percent = self.command.trailing_percent
+        return 0 if percent is None else in_units(percent, 2, Reason.INVALID_ORDER)
+
+    def is_reached(self, last_price: int | None) -> bool:
+        """Whether the condition of its stop price holds."""
+        if last_price is None or self.stop_price is None:
+            return False
+        trigger = self.command.trigger or (Trigger.ABOVE if self.buys else Trigger.BELOW)
+        return last_price >= self.stop_price if trigger is Trigger.ABOVE else last_price <= self.stop_price
 
     @property
     def leaves_quantity(self) -> int:
@@ -144,14 +190,26 @@ class NaiveOrder:
 
     def state(self) -> OrderState:
         """What nothing changes is as in the command."""
-        names = OrderState.__struct_fields__
-        return OrderState(*(getattr(self if hasattr(self, name) else self.command, name, None) for name in names))
+        tail = [
+            value.in_lowest_terms() if isinstance(value, Number) else value for value in self.command[FROZEN_FIELDS:]
+        ]
+        return OrderState(*_FIELDS_OF_STATE(self), *tail)
+
+
+_FIELDS_OF_STATE: Final = attrgetter(
+    *(
+        name if hasattr(NaiveOrder, name) else f"command.{name}"
+        for name in OrderState.__struct_fields__
+        if name not in NewOrder._fields[FROZEN_FIELDS:]
+    )
+)
 
 
 @dataclass(slots=True, eq=False)
 class NaiveBook:
     """`resting` holds the orders that wait for others, `untriggered` the stops, both in no particular order.
 
+    `filled_entries` are the entries of lists whose exits have not joined the queue yet, in the order of their filling.
     `sequence` is the symbol's last event's, `told` what was told last in the auction that is under way.
     """
 
@@ -162,6 +220,19 @@ class NaiveBook:
     told: Indication = NO_INDICATION
     resting: list[NaiveOrder] = field(default_factory=list)
     untriggered: list[NaiveOrder] = field(default_factory=list)
+    filled_entries: list[NaiveOrder] = field(default_factory=list)
+
+    def remove(self, order: NaiveOrder) -> None:
+        for place in (self.resting, self.untriggered):
+            if order in place:
+                place.remove(order)
+
+    def trigger_price(self, stop: NaiveOrder) -> int:
+        """Of a stop that trails."""
+        tick = self.instrument.tick_size
+        if stop.buys:
+            return ceil(Fraction(stop.best * (10_000 + stop.trailing), 10_000 * tick)) * tick
+        return stop.best * (10_000 - stop.trailing) // (10_000 * tick) * tick
 
     def makers_for(self, taker: NaiveOrder) -> list[NaiveOrder]:
         """Those that the order may trade with while trading, in the order in which it must: best price, first come."""
@@ -208,8 +279,8 @@ class NaiveRecords(ABC):
         self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
 
     @abstractmethod
-    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[Number | None, ...]:
-        """Moves the money of a trade. Returns the fees of maker and taker."""
+    def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
+        """Moves the money of a trade. Returns what the trade tells of the fees."""
 
     def account(self, name: str) -> AccountRecord:
         return self.accounts.get(name, AccountRecord(name))
@@ -217,8 +288,8 @@ class NaiveRecords(ABC):
     # Orders.
 
     def known(self, account: str, order_id: int | None, client_order_id: str | None) -> NaiveOrder | None:
-        """The account's order of this id, or of this client order id; one of the two is given."""
-        for order in self.orders:
+        """The account's order of this id, or its latest of this client order id; one of the two is given."""
+        for order in reversed(self.orders):
             is_named = order.order_id == order_id or order.command.client_order_id == client_order_id
             if order.command.account == account and is_named:
                 return order
@@ -226,7 +297,18 @@ class NaiveRecords(ABC):
 
     def live(self, account: str | None = None) -> list[NaiveOrder]:
         """Of this account, or of all."""
-        return [order for order in self.orders if order.is_live and account in (None, order.command.account)]
+        live = [order for order in self.orders if order.status in LIVE_STATUSES]
+        return [order for order in live if account in (None, order.command.account)]
+
+    def others(self, order: NaiveOrder) -> list[NaiveOrder]:
+        """The other orders of its list that are live."""
+        if order.list_id is None:
+            return []
+        return [other for other in self.live() if other.list_id == order.list_id and other.order_id != order.order_id]
+
+    def other_of_pair(self, order: NaiveOrder) -> list[NaiveOrder]:
+        """Empty if the order is in no pair, or the other has ended."""
+        return [] if order.is_entry else [other for other in self.others(order) if not other.is_entry]
 
     def book_of(self, order: NaiveOrder) -> NaiveBook:
         return self.books[order.command.symbol]
@@ -241,9 +323,9 @@ class NaiveRecords(ABC):
         order.status = status
         order.tip = None
         book = self.book_of(order)
-        for place in (book.resting, book.untriggered):
-            if order in place:
-                place.remove(order)
+        book.remove(order)
+        if status is OrderStatus.FILLED and order.is_entry:
+            book.filled_entries.append(order)
         self.closed.append(order)
         if self.feature_level > 1:
             counted, most = list(self.closed), 50 * self.closed_orders_kept
@@ -261,8 +343,21 @@ class NaiveRecords(ABC):
         prevented_by: NaiveOrder | None = None,
         status: OrderStatus = OrderStatus.CANCELED,
     ) -> None:
-        self.close(order, status)
-        self.tell_order(EventKind.ORDER_CANCELED, order, reason, prevented_by)
+        """The order ends, unless it has, and the others of its list with it."""
+        if order.is_live:
+            self.end([order, *self.others(order)], reason, prevented_by, status)
+
+    def end(
+        self,
+        orders: list[NaiveOrder],
+        reason: Reason,
+        prevented_by: NaiveOrder | None = None,
+        status: OrderStatus = OrderStatus.CANCELED,
+    ) -> None:
+        """These orders end, and no others."""
+        for order in orders:
+            self.close(order, status)
+            self.tell_order(EventKind.ORDER_CANCELED, order, reason, prevented_by)
 
     def trade(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int, *, auction: bool = False) -> None:
         """Both trade, and the last trade's price is this one."""
@@ -274,6 +369,7 @@ class NaiveRecords(ABC):
         parties = [(order.order_id, order.command.client_order_id, order.command.account) for order in (maker, taker)]
         terms = (self.trade_count, price, quantity, *parties[0], *parties[1], taker.command.side, auction, *fees)
         self.tell_of(taker.command.symbol, Trade, EventKind.TRADE, *terms)
+        self.end(self.other_of_pair(maker) + self.other_of_pair(taker), Reason.OCO)
 
     # Events.
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from raftbook.simulation.oracle.naive_matching import is_inside, sellers_for
+from raftbook.simulation.oracle.naive_matching import is_inside, within_reach
 from raftbook.simulation.oracle.naive_money import WHOLE_FEE, FundedRecords, judge_fees
 from raftbook.simulation.oracle.naive_records import (
     LARGEST,
@@ -17,10 +17,14 @@ from raftbook.simulation.oracle.naive_records import (
     NaiveOrder,
     in_units,
     refuse_unless,
+    value_of,
 )
-from raftbook.vocabulary.commands import AddInstrument, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import NO_QUANTITY, AddInstrument, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
+    FeeAsset,
+    IfReached,
+    ListType,
     Number,
     OrderStatus,
     OrderType,
@@ -33,31 +37,46 @@ from raftbook.vocabulary.types import (
 )
 
 MOST_TIPS: Final = 100
+SIZES: Final = {ListType.OCO: 2, ListType.OTO: 2, ListType.OTOCO: 3}
 NS_PER_DAY: Final = 24 * 60 * 60 * 10**9
 
 
-def judge_new_order(records: FundedRecords, book: NaiveBook, command: NewOrder) -> NaiveOrder:
-    """The order that the command places, or RefusedError with the first reason against it."""
+def judge_new_order(
+    records: FundedRecords,
+    book: NaiveBook,
+    command: NewOrder,
+    earlier: Sequence[NaiveOrder] | None = None,
+    *,
+    is_exit: bool = False,
+) -> NaiveOrder:
+    """The order that the command places, or RefusedError with the first reason against it but money.
+
+    In a list, `earlier` are the orders before it.
+    """
     _refuse_unless_open(book)
     is_stop, money = command.order_type in STOPS, records.money
-    costs_what_it_finds = (
-        book.instrument.base_asset is not None and command.side is Side.BUY and command.order_type not in WITH_PRICE
-    )
-    if book.status is TradingStatus.AUCTION and not is_stop:
+    has_assets = book.instrument.base_asset is not None
+    costs_what_it_finds = has_assets and command.side is Side.BUY and command.order_type not in WITH_PRICE
+    is_backed_market = has_assets and command.order_type is OrderType.MARKET
+    if book.status is TradingStatus.AUCTION and not is_stop and not is_exit:
         may_wait = command.time_in_force is not TimeInForce.FOK and not command.post_only and not costs_what_it_finds
-        refuse_unless(may_wait and command.peg is None, Reason.INSTRUMENT_IN_AUCTION)
-    _refuse_bad_shape(command)
-    refuse_unless(not (costs_what_it_finds and is_stop), Reason.INVALID_ORDER)
-    refuse_unless(command.spend is None or costs_what_it_finds, Reason.INVALID_ORDER)
+        sells_for_amount = is_backed_market and command.proceeds is not None
+        refuse_unless(may_wait and command.peg is None and not sells_for_amount, Reason.INSTRUMENT_IN_AUCTION)
+    _refuse_bad_shape(command, is_exit=is_exit)
+    if costs_what_it_finds and is_stop:
+        has_start = command.stop_price is not None or book.last_price is not None
+        refuse_unless(records.feature_level >= 4 and has_start, Reason.INVALID_ORDER)
+    refuse_unless(command.spend is None or (is_backed_market and command.side is Side.BUY), Reason.INVALID_ORDER)
+    refuse_unless(command.proceeds is None or (is_backed_market and command.side is Side.SELL), Reason.INVALID_ORDER)
     expire_time = command.expire_time
     if command.time_in_force is TimeInForce.DAY:
         expire_time = min((records.time // NS_PER_DAY + 1) * NS_PER_DAY, LARGEST)
     refuse_unless(expire_time is None or expire_time > records.time, Reason.EXPIRED)
     order = NaiveOrder(
-        records.order_count + 1,
+        records.order_count + 1 + len(earlier or ()),
         command,
         self_trade_prevention=command.self_trade_prevention or book.instrument.self_trade_prevention,
-        status=OrderStatus.UNTRIGGERED if is_stop else OrderStatus.OPEN,
+        status=OrderStatus.INACTIVE if is_exit else OrderStatus.UNTRIGGERED if is_stop else OrderStatus.OPEN,
         expire_time=expire_time,
         fees=money.fees_of(book, command.account),
     )
@@ -65,19 +84,29 @@ def judge_new_order(records: FundedRecords, book: NaiveBook, command: NewOrder) 
     _set_terms(order, command, book.instrument)
     if pegged:
         order.price = (min if order.buys else max)(pegged if order.price is None else [*pegged, order.price])
-    needed = None
-    if command.spend is not None:
-        needed = money.units(book.instrument.quote_asset or "", command.spend)
-        order.quantity = _quantity_for(records, order, needed)
-    elif costs_what_it_finds:
-        needed = _cost(records, order, order.quantity)
+    if costs_what_it_finds and is_stop:
+        order.price = _price_of_stop(book, order)
+    if (amount := command.spend or command.proceeds) is not None:
+        order.costs = money.units(book.instrument.quote_asset or "", amount)
+        _set_quantity_for(records, order, order.costs)
+    elif costs_what_it_finds and not is_stop:
+        order.costs = _amount_of(records, order, order.quantity)
+    elif earlier and command.quantity == NO_QUANTITY:
+        entry = earlier[0]
+        order.quantity = money.quantity_brought(entry) if entry.buys and book.instrument.fee_asset else entry.quantity
+        refuse_unless(order.quantity > 0, Reason.QUANTITY_TOO_SMALL)
     refuse_unless(order.display_quantity is None or order.display_quantity < order.quantity, Reason.INVALID_ORDER)
-    _refuse_bad_terms(records, order, None, needed)
+    _refuse_bad_terms(records, order, None, earlier)
+    if command.if_reached is IfReached.REFUSE:
+        refuse_unless(not order.is_reached(book.last_price), Reason.WOULD_TRIGGER)
     return order
 
 
 def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: ReplaceOrder) -> NaiveOrder:
-    """A copy of the order as it would be, in no book, or RefusedError. The copy may have nothing left to trade."""
+    """A copy of the order as it would be, in no book, or RefusedError for any reason but money.
+
+    The copy may have nothing left to trade.
+    """
     book = records.book_of(order)
     _refuse_unless_open(book)
     _refuse_bad_changes(order, command)
@@ -85,10 +114,50 @@ def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: Rep
     wanted = replace(order, tip=None, fees=records.money.fees_of(book, command.account))
     _set_terms(wanted, command, book.instrument)
     if wanted.quantity > order.filled_quantity:
+        if order.is_priced_stop and command.stop_price is not None:
+            wanted.price = _price_of_stop(book, wanted)
         if command.display_quantity is not None and wanted.display_quantity is not None:
             refuse_unless(wanted.display_quantity < wanted.quantity, Reason.INVALID_ORDER)
         _refuse_bad_terms(records, wanted, order, None)
     return wanted
+
+
+def judge_list(records: FundedRecords, book: NaiveBook, command: NewList) -> list[NaiveOrder]:
+    """The orders that the list places, or RefusedError with the first reason against them but money."""
+    kind, entered = command.list_type, command.orders
+    refuse_unless(
+        len({order.client_order_id for order in entered}) == len(entered) == SIZES[kind], Reason.INVALID_ORDER
+    )
+    first_exit = len(entered) if kind is ListType.OCO else 1
+    for order in entered[:first_exit]:
+        refuse_unless(
+            order.quantity != NO_QUANTITY or (order.spend or order.proceeds) is not None, Reason.INVALID_ORDER
+        )
+    for order in entered[first_exit:]:
+        buys_at_market = order.order_type is OrderType.MARKET and order.side is Side.BUY
+        for holds in (
+            order.time_in_force is not TimeInForce.FOK,
+            (order.peg, order.spend, order.proceeds, order.if_reached) == (None, None, None, None),
+            not buys_at_market or book.instrument.base_asset is None,
+        ):
+            refuse_unless(holds, Reason.INVALID_ORDER)
+    if kind is not ListType.OTO:
+        one, other = entered[-2:]
+        types = (one.order_type, other.order_type)
+        for holds in (
+            one.side is other.side,
+            OrderType.MARKET not in types and types != (OrderType.LIMIT, OrderType.LIMIT),
+            NO_QUANTITY in (one.quantity, other.quantity) or value_of(one.quantity) == value_of(other.quantity),
+        ):
+            refuse_unless(holds, Reason.INVALID_ORDER)
+    orders: list[NaiveOrder] = []
+    for place, order in enumerate(entered):
+        orders.append(judge_new_order(records, book, order, orders, is_exit=place >= first_exit))
+    refuse_unless(kind is ListType.OTO or orders[-2].quantity == orders[-1].quantity, Reason.INVALID_ORDER)
+    return [
+        replace(one, list_id=orders[0].order_id, client_list_id=command.client_list_id, list_type=kind)
+        for one in orders
+    ]
 
 
 def _refuse_unless_open(book: NaiveBook) -> None:
@@ -99,8 +168,11 @@ def _refuse_unless_open(book: NaiveBook) -> None:
 # What goes together.
 
 
-def _refuse_bad_shape(command: NewOrder) -> None:
-    amount = command.quantity if command.spend is None else command.spend
+def _refuse_bad_shape(command: NewOrder, *, is_exit: bool) -> None:
+    amount = (
+        None if is_exit and command.quantity == NO_QUANTITY else command.spend or command.proceeds or command.quantity
+    )
+    percent = command.trailing_percent
     has_price, is_stop = command.order_type in WITH_PRICE, command.order_type in STOPS
     lasts = command.time_in_force in LASTING
     for holds in (
@@ -108,7 +180,10 @@ def _refuse_bad_shape(command: NewOrder) -> None:
         (command.price is not None) == has_price or command.peg is not None,
         command.peg is None or command.order_type is OrderType.LIMIT,
         command.peg_offset is None or command.peg is not None,
-        (command.stop_price is not None) == is_stop,
+        (command.stop_price is not None or percent is not None) == is_stop,
+        percent is None or 0 < in_units(percent, 2, Reason.INVALID_ORDER) < 10_000,
+        command.stop_price is not None or command.if_reached is None,
+        command.trigger is None or is_stop,
         (command.expire_time is not None) == (command.time_in_force is TimeInForce.GTD),
         not is_stop or command.time_in_force is not TimeInForce.FOK,
         not command.post_only or (command.order_type is OrderType.LIMIT and lasts),
@@ -124,7 +199,8 @@ def _refuse_bad_changes(order: NaiveOrder, command: ReplaceOrder) -> None:
         (price, quantity, stop_price, display_quantity, expire_time) != (None, None, None, None, None),
         price is None or (price.mantissa > 0 and order.command.order_type in WITH_PRICE),
         quantity is None or quantity.mantissa >= 0,
-        stop_price is None or (stop_price.mantissa > 0 and order.status is OrderStatus.UNTRIGGERED),
+        stop_price is None
+        or (stop_price.mantissa > 0 and order.stop_price is not None and order.status is not OrderStatus.OPEN),
         display_quantity is None or (display_quantity.mantissa >= 0 and order.may_rest),
         expire_time is None or order.command.time_in_force is TimeInForce.GTD,
     ):
@@ -169,16 +245,18 @@ def _quantity(instrument: Instrument, number: Number) -> int:
     return quantity
 
 
-def _refuse_bad_terms(records: FundedRecords, order: NaiveOrder, before: NaiveOrder | None, needed: int | None) -> None:
-    """`before` is the order that this one replaces. `needed` is what an order without a price costs."""
+def _refuse_bad_terms(
+    records: FundedRecords, order: NaiveOrder, before: NaiveOrder | None, earlier: Sequence[NaiveOrder] | None
+) -> None:
+    """`before` is the order that this one replaces. `earlier` are the orders before it in a new list."""
     book, price, quantity = records.book_of(order), order.price, order.quantity
     instrument, is_trading = book.instrument, book.status is TradingStatus.TRADING
-    is_stop = order.status is OrderStatus.UNTRIGGERED
-    may_wait = is_stop or order.may_rest or not is_trading
+    arrives_later = order.status is not OrderStatus.OPEN
+    may_wait = arrives_later or order.may_rest or not is_trading
     if order.display_quantity is not None:
         refuse_unless(quantity <= MOST_TIPS * order.display_quantity, Reason.DISPLAY_QUANTITY_TOO_SMALL)
     refuse_unless(order.largest_notional() <= LARGEST, Reason.OUT_OF_RANGE)
-    if price is not None and may_wait and not is_stop:
+    if price is not None and may_wait and not arrives_later:
         refuse_unless(book.level_quantity(order) <= LARGEST, Reason.OUT_OF_RANGE)
     refuse_unless(quantity >= (instrument.min_quantity or 0), Reason.QUANTITY_TOO_SMALL)
     refuse_unless(quantity <= (instrument.max_quantity or LARGEST), Reason.QUANTITY_TOO_LARGE)
@@ -186,42 +264,53 @@ def _refuse_bad_terms(records: FundedRecords, order: NaiveOrder, before: NaiveOr
         notional, most = price * quantity, instrument.max_notional
         refuse_unless(notional >= (instrument.min_notional or 0), Reason.NOTIONAL_TOO_SMALL)
         refuse_unless(most is None or notional <= most, Reason.NOTIONAL_TOO_LARGE)
-        if is_trading and not is_stop and (before is None or price != before.price):
+        if is_trading and not arrives_later and (before is None or price != before.price):
             refuse_unless(is_inside(price, book.last_price, instrument.price_band), Reason.PRICE_OUTSIDE_BAND)
-    if before is None and may_wait and instrument.max_open_orders is not None:
+    if before is None and (may_wait or earlier is not None) and instrument.max_open_orders is not None:
         waiting = [other for other in records.live(order.command.account) if records.book_of(other) is book]
-        refuse_unless(len(waiting) < instrument.max_open_orders, Reason.TOO_MANY_OPEN_ORDERS)
-    if order.command.post_only and is_trading:
+        refuse_unless(len(waiting) + len(earlier or ()) < instrument.max_open_orders, Reason.TOO_MANY_OPEN_ORDERS)
+    if order.command.post_only and is_trading and not arrives_later:
         refuse_unless(not book.makers_for(order), Reason.POST_ONLY_WOULD_TRADE)
-    records.money.refuse_without_funds(order, needed, before)
 
 
-def _quantity_for(records: FundedRecords, order: NaiveOrder, spend: int) -> int:
-    """The largest quantity that costs at most `spend`, found by halves."""
+def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:
+    """Of a `stop` that buys with money."""
+    start, tick = order.stop_price or book.last_price or 0, book.instrument.tick_size
+    price = start * (10_000 + (book.instrument.market_protection or 500) + order.trailing) // (10_000 * tick) * tick
+    refuse_unless(price <= LARGEST, Reason.OUT_OF_RANGE)
+    return price
+
+
+def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) -> None:
+    """The largest quantity that costs or brings at most this amount, found by halves."""
     book = records.book_of(order)
-    sellers, lot = sellers_for(book, order), book.instrument.lot_size
-    refuse_unless(len(sellers) > 0, Reason.NO_LIQUIDITY)
-    least, most = 0, sum(seller.leaves_quantity for seller in sellers) // lot
+    (makers, why_no_more), lot = within_reach(book, order), book.instrument.lot_size
+    refuse_unless(len(makers) > 0, Reason.NO_LIQUIDITY)
+    everything = sum(maker.leaves_quantity for maker in makers)
+    least, most = 0, everything // lot
     while least < most:
         middle = (least + most + 1) // 2
-        if _cost(records, order, middle * lot) <= spend:
+        if _amount_of(records, order, middle * lot) <= amount:
             least = middle
         else:
             most = middle - 1
     refuse_unless(least > 0, Reason.QUANTITY_TOO_SMALL)
     refuse_unless(least * lot <= LARGEST, Reason.OUT_OF_RANGE)
-    return least * lot
+    order.quantity = least * lot
+    one_more_lot = records.money.cost(book, makers[-1].limit, lot)
+    if records.feature_level >= 4 and _amount_of(records, order, everything, one_more_lot) <= amount:
+        order.runs_out = why_no_more
 
 
-def _cost(records: FundedRecords, order: NaiveOrder, quantity: int) -> int:
-    """What a market order for this quantity would cost now, with its fee."""
-    book, cost, left = records.book_of(order), 0, quantity
-    for seller in sellers_for(book, order):
-        taken = min(left, seller.leaves_quantity)
-        cost += records.money.cost(book, seller.limit, taken)
+def _amount_of(records: FundedRecords, order: NaiveOrder, quantity: int, more: int = 0) -> int:
+    """What a market order for this quantity would cost or bring now, and `more`; with the fee that a buy adds to it."""
+    book, amount, left = records.book_of(order), more, quantity
+    for maker in within_reach(book, order)[0]:
+        taken = min(left, maker.leaves_quantity)
+        amount += records.money.cost(book, maker.limit, taken)
         left -= taken
     assert order.fees is not None
-    return cost + cost * order.fees[1] // WHOLE_FEE
+    return amount + amount * order.fees[1] // WHOLE_FEE if order.buys and not book.instrument.fee_asset else amount
 
 
 # Instruments.
@@ -257,12 +346,12 @@ def judge_instrument(command: AddInstrument, assets: Mapping[str, int]) -> Instr
 
 def _with_assets(instrument: Instrument, command: AddInstrument, assets: Mapping[str, int]) -> Instrument:
     base, quote = command.base_asset, command.quote_asset
-    of_money = (command.maker_fee, command.taker_fee, command.fee_account)
+    of_money = (command.maker_fee, command.taker_fee, command.fee_account, command.fee_asset)
     if base is None or quote is None:
-        refuse_unless((base, quote, *of_money) == (None,) * 5, Reason.INVALID_INSTRUMENT)
+        refuse_unless((base, quote, *of_money) == (None,) * 6, Reason.INVALID_INSTRUMENT)
         return instrument
     refuse_unless(base != quote, Reason.INVALID_INSTRUMENT)
-    maker_fee, taker_fee = judge_fees(command.maker_fee, command.taker_fee)
+    maker_fee, taker_fee = judge_fees(command.fee_asset, command.maker_fee, command.taker_fee)
     refuse_unless(base in assets and quote in assets, Reason.UNKNOWN_ASSET)
     lot, of_lot = instrument.lot_size, instrument.quantity_decimals
     in_units(Number(lot, of_lot), assets[base], Reason.INVALID_INSTRUMENT)
@@ -274,4 +363,5 @@ def _with_assets(instrument: Instrument, command: AddInstrument, assets: Mapping
         maker_fee=maker_fee,
         taker_fee=taker_fee,
         fee_account=command.fee_account or "fees",
+        fee_asset=command.fee_asset if command.fee_asset is FeeAsset.RECEIVED else None,
     )

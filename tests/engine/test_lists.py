@@ -1,0 +1,218 @@
+"""Lists and conditional orders beyond their events: their bytes, their JSON, and what reads them.
+
+The scripts have their rules.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+from random import Random
+
+import cbor2
+import pytest
+
+from raftbook.engine import Exchange, ListType, Malformed, NewList, NewOrder, Number, OrderStatus, Reason
+from raftbook.errors import InvalidCommandError
+from raftbook.json_format import command_from_fields, command_from_json, command_to_json
+from raftbook.vocabulary import MAX_COMMAND_BYTES, decode_command, encode_command
+from raftbook.vocabulary.command_bytes import first_level
+from raftbook.vocabulary.commands import NO_QUANTITY
+from raftbook.vocabulary.types import MAX_INTEGER
+from tests.engine.exchanges import listed_exchange
+from tests.engine.list_flow import ListFlow, ListMoneyFlow
+from tests.engine.script_commands import parse_command
+from tests.engine.side_by_side import SideBySide
+from tests.support.sample_orders import a_whole_tail
+
+LIST = parse_command("a oto A id=l [buy 2 @ 1, sell trailing_percent=5]")
+ENTRY, EXIT = (
+    {"side": "buy", "price": "1", "quantity": "2"},
+    {"side": "sell", "order_type": "stop", "trailing_percent": "5"},
+)
+LIST_JSON = {
+    "op": "new_list",
+    "symbol": "A",
+    "account": "a",
+    "client_list_id": "l",
+    "list_type": "oto",
+    "orders": [ENTRY, EXIT],
+}
+
+
+def test_the_stored_bytes_of_a_list_never_change():
+    entry = "8a" + "6141" + "6161" + "636c2d31" + "010101" + "820100" + "820200" + "f4f6"
+    stop = "93" + "6141" + "6161" + "636c2d32" + "020301" + "f6" + "820000" + "f4" + "f6" * 9 + "820500"
+    raw = bytes.fromhex("880117" + "6141" + "6161" + "616c" + "02" + "82" + entry + stop + "f6")
+    assert (encode_command(LIST), decode_command(raw), first_level(LIST)) == (raw, LIST, 4)
+
+
+@pytest.mark.parametrize(
+    ("alteration", "detail"),
+    [
+        ("orders.clear()", "orders must be an array of at most 3 orders"),
+        ("orders *= 2", "orders must be an array of at most 3 orders"),
+        ("orders[0] = 1", "wrong number of fields for an order of a list"),
+        ("orders[0].pop()", "wrong number of fields for an order of a list"),
+        ("orders[1].append([1, 0]); orders[1][7] = [1, 0]", "quantity must be [0, 0] in an order with proceeds"),
+        ("orders[0] += [None] * 4", "not canonical"),
+        ("orders[1][7] = [False, 0]", "not canonical"),
+        ("orders[1][0] = 'B'", "the symbol and the account of its list"),
+        ("orders[1][1] = 'b'", "the symbol and the account of its list"),
+        ("orders[1][9] = 1", "and no not_after"),
+        ("orders[1][18] = [0, 0]", "trailing_percent must be"),
+        ("fields[4] = 'l' * 63", "client_list_id must be 1 to 62"),
+        ("fields[5] = 4", "list_type is none of the numbers"),
+    ],
+)
+def test_other_bytes_are_malformed(alteration, detail):
+    fields = cbor2.loads(encode_command(LIST))
+    exec(alteration, {"fields": fields, "orders": fields[6]})
+    assert detail in decode_command(cbor2.dumps(fields)).detail
+
+
+def longest_list() -> NewList:
+    """Of those that JSON can say, whether their fields go together or not."""
+    number = Number(MAX_INTEGER, 18)
+    order = LIST.orders[0]._replace(symbol="s" * 24, account="a" * 36, client_order_id="c" * 64, **a_whole_tail())
+    order = order._replace(
+        **dict.fromkeys(("price", "stop_price", "display_quantity", "trailing_percent", "proceeds"), number)
+    )
+    order = order._replace(quantity=NO_QUANTITY, expire_time=MAX_INTEGER, label="l" * 64)
+    return NewList(order.symbol, order.account, "l" * 62, ListType.OTOCO, (order,) * 3, MAX_INTEGER)
+
+
+def test_the_longest_list_fits_the_log():
+    longest = longest_list()
+    assert command_from_json(json.dumps(command_to_json(longest))) == longest
+    assert len(encode_command(longest)) == 997 <= MAX_COMMAND_BYTES
+    assert decode_command(encode_command(longest)) == longest
+
+
+@pytest.mark.parametrize("level", [1, 2, 3])
+def test_below_level_4_the_details_are_those_of_earlier_releases(level):
+    order = parse_command("a sell A proceeds=5 id=c")
+    instrument = parse_command(
+        "instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 fee_asset=quote"
+    )
+    assert [decode_command(encode_command(one), level).detail for one in (LIST, longest_list(), order, instrument)] == [
+        "unknown command type",
+        "longer than 512 bytes",
+        *["wrong number of fields for this command type"] * 2,
+    ]
+    assert Exchange(feature_level=level).submit(LIST).detail == "unknown command type"
+
+
+def test_json_gives_the_orders_their_names_and_needs_no_quantity_of_an_exit():
+    assert command_from_json(json.dumps(LIST_JSON)) == LIST
+    fields = {name: value for name, value in LIST_JSON.items() if name not in ("op", "client_list_id")}
+    assert command_from_fields("new_list", fields, generate_client_order_id=lambda: "l") == LIST
+
+
+@pytest.mark.parametrize(
+    ("changes", "field", "message"),
+    [
+        ({"orders": []}, "orders", "orders: 0 orders are given; expected an array of 2 or 3 orders"),
+        ({"orders": [ENTRY] * 4}, "orders", "orders: 4 orders are given"),
+        ({"orders": "two"}, "orders", "expected an array of 2 or 3 orders"),
+        ({"orders": [ENTRY, 5]}, "orders[1]", "orders[1]: "),
+        ({"orders": [EXIT, ENTRY]}, "orders[0].quantity", "orders[0].quantity: missing"),
+        ({"list_type": "oco"}, "orders[1].quantity", "orders[1].quantity: missing"),
+        ({"orders": [ENTRY, {}]}, "orders[1].side", "orders[1].side: missing; expected buy or sell"),
+        ({"orders": [ENTRY, EXIT | {"price": "x"}]}, "orders[1].price", "orders[1].price: "),
+        ({"orders": [ENTRY, EXIT | {"side": "up"}]}, "orders[1].side", "buy or sell"),
+        ({"orders": [ENTRY, EXIT | {"account": "b"}]}, "orders[1]", "'account': unknown field"),
+        ({"orders": [ENTRY | {"proceeds": "1"}, EXIT]}, "orders[0]", "quantity, proceeds: both are given"),
+        ({"list_type": "pair"}, "list_type", "expected oco, oto or otoco"),
+        ({"client_list_id": "l" * 63}, "client_list_id", "1 to 62"),
+    ],
+)
+def test_an_error_in_json_names_the_order_and_its_field(changes, field, message):
+    with pytest.raises(InvalidCommandError) as caught:
+        command_from_json(json.dumps(LIST_JSON | changes))
+    assert (caught.value.field, message in str(caught.value)) == (field, True), caught.value
+
+
+@pytest.mark.parametrize(
+    ("changes", "detail"),
+    [
+        ({"orders": ()}, "orders must be a tuple of 2 or 3 NewOrder"),
+        ({"orders": (LIST.orders[0], None)}, "orders must be a tuple of 2 or 3 NewOrder"),
+        ({"orders": [LIST.orders[0]._replace(price=1.5)]}, "order 1: price must be a Number"),
+        ({"account": "b"}, "each order must have the symbol and the account of its list"),
+        ({"client_list_id": "a b"}, "client_list_id must be 1 to 62"),
+    ],
+)
+def test_the_library_refuses_a_list_that_the_log_cannot_have(changes, detail):
+    outcome = Exchange(feature_level=4).submit(LIST._replace(**changes))
+    assert (outcome.reason, outcome.detail[: len(detail)]) == (Reason.MALFORMED, detail)
+
+
+def test_only_a_stop_that_trails_has_a_trigger_price():
+    exchange = listed_exchange()
+    prices = {
+        order.client_order_id: exchange.trigger_price(order.order_id) for order in exchange.orders(open_only=False)
+    }
+    assert {name: price for name, price in prices.items() if price is not None} == {"pair-2": 95, "trails": 110}
+    assert exchange.trigger_price(999) is None
+
+
+def test_a_trigger_price_beyond_64_bits_is_given_as_the_highest_price():
+    exchange = listed_exchange()
+    for line in (
+        "status SHUT trading",
+        "carol cancel_all",
+        f"x sell 1 SHUT @ {MAX_INTEGER} id=s",
+        "x buy 1 SHUT market id=b",
+    ):
+        assert exchange.submit(parse_command(line)).accepted
+    outcome = exchange.submit(parse_command("x buy 1 SHUT trailing_percent=1 id=t"))
+    assert (outcome.status, exchange.trigger_price(outcome.order_id)) == (OrderStatus.UNTRIGGERED, MAX_INTEGER)
+
+
+def test_a_list_is_recognized_by_the_orders_that_are_still_known():
+    both = SideBySide(closed_orders_kept=1)
+    instrument = parse_command("instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1")
+    others = [parse_command(f"b buy 1 A market id={number}") for number in range(50)]
+    both.apply(0, (parse_command("level 4"), instrument, LIST, parse_command("b sell 2 A @ 1 id=s"), *others))
+    both.restore()
+    [copy] = both.apply(0, [LIST])
+    assert [(event.order.client_order_id, event.duplicate) for event in copy.events] == [("l-2", True)]
+
+
+def life(exchange: Exchange, seed: int, count: int):
+    """Yields each command before the exchange executes it."""
+    flow = ListFlow(Random(seed))
+    for command in ListMoneyFlow(Random(seed), 0, 1).begin(flow.instruments()):
+        exchange.submit(command)
+    for _ in range(count):
+        yield from flow.commands(0, exchange.orders(), exchange.statuses)
+
+
+def test_a_trial_changes_nothing_and_gives_the_answer_that_the_command_gets():
+    tried, other, reasons = Exchange(), Exchange(), set()
+    for command, _ in zip(life(tried, 1, 150), life(other, 1, 150), strict=True):
+        refusal = tried.refusal_of(command) if isinstance(command, NewOrder | NewList) else None
+        outcome = tried.submit(command)
+        assert outcome.events == other.submit(command).events
+        is_known = outcome.duplicate or outcome.reason is Reason.DUPLICATE_CLIENT_ORDER_ID
+        if isinstance(command, NewOrder | NewList) and not is_known:
+            assert refusal == (None if outcome.accepted else (outcome.reason, outcome.detail))
+            reasons.add(refusal and refusal.reason)
+    assert tried.to_snapshot() == other.to_snapshot()
+    assert reasons >= {None, Reason.INSUFFICIENT_FUNDS, Reason.INVALID_ORDER}
+    assert Exchange().refusal_of(LIST) == (Reason.MALFORMED, Malformed("unknown command type").detail)
+
+
+def test_nothing_that_the_exchange_drops_is_part_of_a_cycle():
+    """A node's garbage collector would never find it."""
+    exchange = Exchange(closed_orders_kept=1)
+    gc.freeze()  # So that the collection looks only at what is new.
+    gc.disable()
+    try:
+        for command in life(exchange, 1, 150):
+            exchange.submit(command)
+        assert gc.collect() == 0
+    finally:
+        gc.enable()
+        gc.unfreeze()
