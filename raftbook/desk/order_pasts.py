@@ -33,7 +33,7 @@ from raftbook.history.questions import (
 )
 from raftbook.vocabulary.event_bytes import decode_order, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderState
-from raftbook.vocabulary.types import EventKind, OrderStatus, Reason, row_of
+from raftbook.vocabulary.types import EventKind, ListType, OrderStatus, Reason, row_of
 
 _T = TypeVar("_T")
 
@@ -49,7 +49,7 @@ class KnownOrder(NamedTuple):
     """An order, with what only the history knows. A time that is not known is 0.
 
     `reason` is why it was canceled. Self-trade prevention has taken `prevented` from it, the last time in the match
-    `match_id`.
+    `match_id`. Only an exit has `activated_at`.
     """
 
     order: OrderState
@@ -59,6 +59,7 @@ class KnownOrder(NamedTuple):
     triggered_at: int = 0
     prevented: int = 0
     match_id: int | None = None
+    activated_at: int = 0
 
     @property
     def decrement(self) -> int:
@@ -72,10 +73,15 @@ class KnownOrder(NamedTuple):
         changed_at = max(self.changed_at, change.timestamp)
         if isinstance(change, OrderEvent):
             triggered_at = change.timestamp if change.kind is EventKind.ORDER_TRIGGERED else self.triggered_at
-            return self._replace(changed_at=changed_at, triggered_at=triggered_at)
+            activated_at = change.timestamp if change.kind is EventKind.ORDER_ACTIVATED else self.activated_at
+            return self._replace(changed_at=changed_at, triggered_at=triggered_at, activated_at=activated_at)
         if lost := change.quantity_of(self.order.order_id):
             return self._replace(changed_at=changed_at, prevented=self.prevented + lost, match_id=change.ended_order_id)
         return self
+
+
+def is_exit(order: OrderState) -> bool:
+    return order.list_id is not None and order.list_id != order.order_id and order.list_type is not ListType.OCO
 
 
 def entered_terms(exchange: Exchange, order_id: int) -> Terms | None:
@@ -171,6 +177,7 @@ def _may_have_changed(exchange: Exchange, known: KnownOrder) -> bool:
     return (
         known.reason == Reason.SELF_TRADE
         or (row_of(order.order_type).is_stop and order.status is not OrderStatus.UNTRIGGERED)
+        or (is_exit(order) and order.status is not OrderStatus.INACTIVE)
         or order.order_id not in exchange.registry.orders
         or entered_terms(exchange, order.order_id) is not None
     )

@@ -11,7 +11,7 @@ the number of their kind.
 | OrderFilled | an order ended with the trade before this item |
 | `transferred` | money came, left or moved |
 | `[ACCEPTED, nil, order id, log index, time]` | from this id on, orders were accepted by this entry |
-| `order_replaced`, `order_triggered` | an order changed |
+| `order_replaced`, `order_triggered`, `order_activated` | an order changed |
 | PreventedMatch | two orders of one account met; it stands before the end of either |
 
 The last two rows are the *changes*. They are kept from CHANGES_LEVEL on, so that all nodes have the same items.

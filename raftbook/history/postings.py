@@ -31,6 +31,7 @@ from raftbook.vocabulary.codes import (
     FILLED,
     NONE,
     ORDER_ACCEPTED,
+    ORDER_ACTIVATED,
     ORDER_CANCELED,
     ORDER_FILLED,
     ORDER_REPLACED,
@@ -131,7 +132,7 @@ def orders_changed_by(item: bytes) -> list[int]:
     if kind == PREVENTED:
         match = decode_match(item)
         return [match.taker_order_id, match.maker_order_id]
-    return [order_id_in(item)] if kind in (ORDER_REPLACED, ORDER_TRIGGERED) else []
+    return [order_id_in(item)] if kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED) else []
 
 
 def add_money(sums: Sums, items: list[bytes]) -> None:

@@ -25,6 +25,7 @@ from raftbook.vocabulary.codes import (
     BUY,
     NONE,
     ORDER_ACCEPTED,
+    ORDER_ACTIVATED,
     ORDER_CANCELED,
     ORDER_REPLACED,
     ORDER_TRIGGERED,
@@ -305,7 +306,7 @@ def items_of(
                 items.append(matches[order_id_in(item)])
             items.append(item)
         elif (kind == TRANSFERRED and events[end - 1] != TRUE) or (  # TRUE marks a repetition.
-            has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED)
+            has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED)
         ):
             items.append(events[begin:end])
         begin = end

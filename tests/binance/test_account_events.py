@@ -12,7 +12,7 @@ from itertools import islice, pairwise
 import pytest
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.desk.order_pasts import known_orders
+from raftbook.desk.order_pasts import KnownOrder, known_orders
 from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.common.shapes import known_order_to_json, order_status
 from raftbook.doors.binance.websocket import MessageSession
@@ -81,7 +81,7 @@ async def test_reports_lead_to_the_orders_as_they_are(seed):
             assert earlier["X"] in ("NEW", "PARTIALLY_FILLED")
             assert earlier["O"] == later["O"] <= later["T"]
         if order.status is OrderStatus.FILLED or order.status in (OrderStatus.OPEN, OrderStatus.UNTRIGGERED):
-            assert last["X"] == order_status(order, None)
+            assert last["X"] == order_status(KnownOrder(order))
         else:
             assert last["x"] in ("CANCELED", "EXPIRED", "TRADE_PREVENTION")
         ended += last["X"] not in ("NEW", "PARTIALLY_FILLED")

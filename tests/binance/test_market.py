@@ -6,6 +6,13 @@ from raftbook.json_format import command_from_json, dumps
 from tests.support.sample_orders import ACME, order, sell
 
 NO_EXPIRY = 2**63 - 1
+TRAILING_DELTA = {
+    "filterType": "TRAILING_DELTA",
+    "minTrailingAboveDelta": 1,
+    "maxTrailingAboveDelta": 9999,
+    "minTrailingBelowDelta": 1,
+    "maxTrailingBelowDelta": 9999,
+}
 ASSETS = {"base_asset": "COIN", "quote_asset": "USD"}
 BANDED = {"symbol": "B", "price_decimals": 0, "quantity_decimals": 0, "tick_size": "1", "lot_size": "1", **ASSETS}
 BANDED |= {"price_band": "5"}
@@ -47,16 +54,24 @@ async def test_the_exchange_tells_its_instruments(node):
         "quoteAssetPrecision": 8,
         "baseCommissionPrecision": 8,
         "quoteCommissionPrecision": 8,
-        "orderTypes": ["LIMIT", "LIMIT_MAKER", "MARKET", "STOP_LOSS", "STOP_LOSS_LIMIT"],
+        "orderTypes": [
+            "LIMIT",
+            "LIMIT_MAKER",
+            "MARKET",
+            "STOP_LOSS",
+            "STOP_LOSS_LIMIT",
+            "TAKE_PROFIT",
+            "TAKE_PROFIT_LIMIT",
+        ],
         "icebergAllowed": True,
-        "ocoAllowed": False,
-        "otoAllowed": False,
-        "opoAllowed": False,
+        "ocoAllowed": True,
+        "otoAllowed": True,
+        "opoAllowed": True,
         "quoteOrderQtyMarketAllowed": True,
-        "allowTrailingStop": False,
+        "allowTrailingStop": True,
         "cancelReplaceAllowed": True,
         "amendAllowed": True,
-        "pegInstructionsAllowed": False,
+        "pegInstructionsAllowed": True,
         "isSpotTradingAllowed": True,
         "isMarginTradingAllowed": False,
         "filters": [
@@ -72,6 +87,7 @@ async def test_the_exchange_tells_its_instruments(node):
                 "applyMaxToMarket": False,
                 "avgPriceMins": 0,
             },
+            TRAILING_DELTA,
         ],
         "permissions": [],
         "permissionSets": [["SPOT"]],
@@ -119,6 +135,7 @@ async def test_limits_are_filters_and_only_instruments_with_assets_are_listed(no
             "avgPriceMins": 0,
         },
         {"filterType": "MAX_NUM_ORDERS", "maxNumOrders": 7},
+        TRAILING_DELTA,
     ]
 
 

@@ -52,5 +52,6 @@ async def test_the_table_of_what_is_missing_is_complete_and_has_nothing_that_is_
     missing |= names - {request.name for request in REQUESTS} - _OWN_REQUESTS.keys()
     missing |= {name for name in STREAMS if stream_of(service, name) is None}
     section = MANUAL.read_text().partition("\n## What is missing\n")[2].partition("\n## ")[0]
+    assert f"serves {len(paths - missing)} of Binance's {len(paths)} requests" in section
     rows = [line for line in section.splitlines() if line.startswith("|")]
     assert {name for row in rows for name in re.findall("`([^`]+)`", row)} == missing

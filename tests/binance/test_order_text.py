@@ -8,7 +8,7 @@ from msgspec.structs import astuple, replace
 
 from raftbook.desk.order_pasts import KnownOrder
 from raftbook.doors.binance.common.order_text import acknowledged_text, canceled_text, placed_text
-from raftbook.doors.binance.common.shapes import canceled_to_json, placed_to_json
+from raftbook.doors.binance.common.shapes import ACKNOWLEDGED, canceled_to_json, placed_to_json
 from raftbook.engine import OrderState, OrderStatus, OrderType, SelfTradePrevention, Side, TimeInForce
 from raftbook.json_format import dumps
 from raftbook.vocabulary.event_bytes import encode_plain, without_unset
@@ -43,14 +43,13 @@ def test_the_text_is_that_of_the_document(order, price_decimals, quantity_decima
     instrument = ACME._replace(price_decimals=price_decimals, quantity_decimals=quantity_decimals)
     raw, known = encode_plain(without_unset(astuple(order), ALWAYS_WRITTEN)), KnownOrder(order, TIME_NS)
     document = placed_to_json(known, None, instrument)
-    names = ("symbol", "orderId", "orderListId", "clientOrderId", "transactTime")
-    assert acknowledged_text(raw, TIME_NS, instrument) == dumps({name: document[name] for name in names})
+    assert acknowledged_text(raw, TIME_NS, instrument) == dumps({name: document[name] for name in ACKNOWLEDGED})
     for fills in (None, [], [{"tradeId": 1}]):
         assert placed_text(raw, TIME_NS, fills, instrument) == dumps(placed_to_json(known, fills, instrument))
     for name in (None, "c/1"):
         assert canceled_text(raw, name, TIME_NS, instrument) == dumps(
             canceled_to_json(known, name, TIME_NS, instrument)
         )
-    for more in ({"stop_price": 1}, {"display_quantity": 1}, {"label": "bn:7::"}):
-        raw = encode_plain(without_unset(astuple(replace(order, **more)), ALWAYS_WRITTEN))
+    for name in ("stop_price", "display_quantity", *OrderState.__struct_fields__[ALWAYS_WRITTEN:]):
+        raw = encode_plain(without_unset(astuple(replace(order, **{name: 0})), ALWAYS_WRITTEN))
         assert placed_text(raw, TIME_NS, None, instrument) is canceled_text(raw, None, TIME_NS, instrument) is None

@@ -117,6 +117,21 @@ async def test_below_level_4_orders_work_as_before_and_the_rest_is_refused_befor
             await alice.ask("POST", "order/cancelReplace", **terms, **same_id),
             await alice.ask("GET", "order/amendments", symbol="SPOT", orderId=1),
         ]
+        sell, stop = {"symbol": "SPOT", "side": "SELL"}, {"symbol": "SPOT", "quantity": 1, "type": "STOP_LOSS"}
+        newer = (
+            {**stop, "side": "SELL", "type": "TAKE_PROFIT", "stopPrice": "9"},
+            {**stop, "side": "SELL", "trailingDelta": 100},
+            {**stop, "side": "BUY", "stopPrice": "9"},
+            {**sell, "type": "MARKET", "quoteOrderQty": "9"},
+            {**terms, "pegPriceType": "PRIMARY_PEG"},
+        )
+        replacing = same_id | {"newClientOrderId": "b"}
+        answers += [await alice.ask("POST", "order/cancelReplace", **one, **replacing) for one in newer]
+        answers.append(await alice.ask("POST", "order/oco", **sell, quantity=1, price="11", stopPrice="9"))
+        (listed,) = (await client.get("/api/v3/exchangeInfo")).json()["symbols"]
+        flags = ("ocoAllowed", "otoAllowed", "opoAllowed", "allowTrailingStop", "pegInstructionsAllowed")
+        assert not any(listed[flag] for flag in flags)
+        assert not any(word in str(listed) for word in ("TAKE_PROFIT", "TRAILING_DELTA"))
         service.config = replace(service.config, binance=replace(service.config.binance, strict=True))
         answers.append(await alice.ask("POST", "order", **terms))
         for status, code, msg in map(refused, answers):
@@ -220,7 +235,6 @@ async def test_why_an_order_ended_is_in_its_status(alice, bob):
         ({"quoteOrderQty": "9"}, 400, -1106, NOT_REQUIRED.format("quoteOrderQty")),
         ({**MARKET, "quoteOrderQty": "9"}, 400, -1106, NOT_REQUIRED.format("quantity")),
         ({**MARKET, "quantity": None}, 400, -1102, MISSING.format("quantity")),
-        ({**MARKET, "quantity": None, "quoteOrderQty": "9", "side": "SELL"}, 400, -1014, COMBINATION),
         ({"trailingDelta": "100"}, 400, -1106, NOT_REQUIRED.format("trailingDelta")),
         ({"account": "bob"}, 400, -1104, "Not all sent parameters were read."),
         ({"icebergQty": "1", "timeInForce": "IOC"}, 400, -1014, COMBINATION),

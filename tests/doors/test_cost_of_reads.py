@@ -18,6 +18,7 @@ from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrde
 from raftbook.json_format import command_from_json, dumps
 from raftbook.vocabulary.types import Role
 from tests.binance.signing import Trader
+from tests.engine.script_commands import parse_command
 from tests.support.api_keys import creation_of, key_of
 from tests.support.direct_history import answered
 from tests.support.memory_node import ORIGIN, MemoryNode
@@ -62,6 +63,7 @@ QUERIES = {
     "/api/v3/ticker/bookTicker": ["", "symbol=S0"],
     "/api/v3/depth": ["symbol=S0", "symbol=S0&limit=5"],
     "/api/v3/order": ["symbol=S0&orderId=1"],
+    "/api/v3/orderList": ["origClientOrderId=list"],
     "/api/v3/klines": ["symbol=S0&interval=1m", "symbol=S0&interval=1s", "symbol=S0&interval=1d&timeZone=5:45"],
     "/api/v3/aggTrades": ["symbol=S0", "symbol=S0&fromId=3&limit=5"],
     "/api/v3/uiKlines": ["symbol=S0&interval=1m"],
@@ -83,6 +85,8 @@ SEARCHES = {
     "/v1/book/{symbol}?level=3&depth=5": "counts the orders of at most 500 levels a side",
     "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
+    "/api/v3/openOrderList": "looks at the open orders of the account",
+    "/api/v3/orderList?origClientOrderId=list": "looks at the orders of the account",
 }
 """Reads that look at more than they answer, and what bounds that."""
 COUNTED_MODULES = ("raftbook.", "sortedcontainers", "difflib")
@@ -113,6 +117,7 @@ async def market(size: int) -> MemoryNode:
     ]
     entries = [[command_from_json(dumps(document)) for document in step] for step in steps]
     entries.append([creation_of(key_of(Role.ADMIN, f"key{n:05}"), "*") for n in numbers])
+    entries.append([parse_command("alice oto S0 id=list [buy 1 @ 1, sell @ 999]")])
     service = MemoryNode()
     for commands in entries:
         assert all(report.execution.accepted for report in await service.submit(commands, wait_s=1))

@@ -409,7 +409,7 @@ def test_the_changes_and_the_last_trade_of_each_order_are_found(played):
                 leaves[event.taker_order_id] -= event.quantity
             elif isinstance(event, OrderEvent) and not event.duplicate:
                 order_id = event.order.order_id
-                if event.kind in (EventKind.ORDER_REPLACED, EventKind.ORDER_TRIGGERED):
+                if event.kind in (EventKind.ORDER_REPLACED, EventKind.ORDER_TRIGGERED, EventKind.ORDER_ACTIVATED):
                     changes.setdefault(order_id, []).append(event)
                 if event.reason is Reason.SELF_TRADE:
                     losses[order_id, event.prevented_by_order_id] = leaves[order_id] - event.order.leaves_quantity

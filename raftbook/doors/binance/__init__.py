@@ -12,6 +12,7 @@ It only translates: commands, events, history and limits are those of /v1. The e
     common/calls        what a declaration consists of, and what a handler gets
     common/keys         who sent a signed request
     common/shapes       orders and fills as Binance shows them; market_shapes has instruments, trades and tickers
+    common/list_shapes  order lists as Binance shows them
     common/labels       what an order keeps of its request, for its answers
     common/order_text   the answers to new orders and cancels, written straight as JSON
     common/time_unit    times in microseconds

@@ -1,42 +1,56 @@
-"""Events of an account's orders and balances: `executionReport`, `balanceUpdate` and `outboundAccountPosition`.
+"""Events of an account: `executionReport`, `listStatus`, `balanceUpdate` and `outboundAccountPosition`.
 
 A trade is told without the state of its orders, and an order without its past. So a subscription keeps both of the
-account's open orders, from the log index at which it begins.
+account's open orders, and the orders of its open lists, from the log index at which it begins.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Final, NoReturn
+from typing import Final, NamedTuple, NoReturn
 
 import msgspec
 
+from raftbook.desk.list_pasts import best_known_lists, remembered_orders
 from raftbook.desk.order_pasts import KnownOrder, best_known
 from raftbook.desk.order_search import LIVE
 from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import is_listed
+from raftbook.doors.binance.common.list_shapes import list_event
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS, notional
 from raftbook.feed import Feed, Message
 from raftbook.feed.feed import FeedEntry
 from raftbook.history.items import PreventedMatch, prevented_matches
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
-from raftbook.vocabulary.events import AccountEvent, Event, OrderEvent, Trade, TransferEvent
+from raftbook.vocabulary.events import AccountEvent, Event, OrderEvent, OrderState, Trade, TransferEvent
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind, Number, OrderStatus, Reason, TransferType
 
 _LETTERS: Final = {
     "strategyId": "j",
     "strategyType": "J",
+    "trailingDelta": "d",
+    "trailingTime": "D",
+    "pegPriceType": "gP",
+    "pegOffsetType": "gOT",
+    "pegOffsetValue": "gOV",
+    "peggedPrice": "gp",
     "preventedMatchId": "v",
     "preventedQuantity": "A",
     "expiryReason": "eR",
 }
 """What a report calls the `shapes.conditional_fields`."""
 
-_Matches = dict[tuple[int, int | None], PreventedMatch]
-"""By the ids of their two orders, in both sequences."""
+
+class _Foresight(NamedTuple):
+    """What a report needs to know of the later events of its entry."""
+
+    matches: dict[tuple[int, int | None], PreventedMatch]
+    """By the ids of their two orders, in both sequences."""
+    canceled_ids: set[int]
+    new_lists: dict[int, list[OrderState]]
 
 
 class AccountEvents:
@@ -56,11 +70,16 @@ class AccountEvents:
         self._subscription_id = subscription_id
         self._on_gap = on_gap
         self._orders = {order.order_id: KnownOrder(order) for order in feed.exchange.orders(account)}
+        list_ids = {known.order.list_id for known in self._orders.values() if known.order.list_id is not None}
+        self._lists = {list_id: remembered_orders(feed.exchange, account, list_id) for list_id in list_ids}
+        """Only the names of their orders count. They have those that have ended too."""
 
     async def find_pasts(self, reads: Reads) -> None:
         """Ask the history about the orders that were open already. Call it before the log goes on."""
         known = await best_known(reads, [one.order for one in self._orders.values()])
         self._orders = {one.order.order_id: one for one in known}
+        for list_id, orders in (await best_known_lists(reads, self.account, self._lists)).items():
+            self._lists[list_id] = [one.order for one in orders]
 
     def message(self, event: Json) -> Message:
         return {"subscriptionId": self._subscription_id, "event": event}
@@ -88,10 +107,10 @@ class AccountEvents:
         instruments = feed.exchange.instruments
         assets: dict[str, None] = {}
         time, own = entry.timestamp // MILLISECOND_NS, entry.by_account.get(self.account, ())
-        preventions = _by_orders(prevented_matches(own))
+        foresight = _foresight(own)
         for event in own:
             if isinstance(event, OrderEvent | Trade) and is_listed(instrument := instruments[event.symbol]):
-                yield from self._reports(event, preventions, instrument)
+                yield from self._reports(event, foresight, instrument)
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
         if entry.may_change_balances(self.account, instruments):
             for asset, delta in self._transfers(entry.events):
@@ -119,7 +138,7 @@ class AccountEvents:
             ):
                 yield event.asset
             elif isinstance(event, Trade) and instruments[event.symbol].fee_account == self.account:
-                yield instruments[event.symbol].quote_asset
+                yield from (instruments[event.symbol].quote_asset, event.maker_fee_asset, event.taker_fee_asset)
 
     def _balance(self, asset: str, feed: Feed) -> Json:
         """As it is now, which may be after later entries."""
@@ -130,35 +149,45 @@ class AccountEvents:
 
     # Orders.
 
-    def _reports(self, event: OrderEvent | Trade, matches: _Matches, instrument: Instrument) -> Iterator[Json]:
+    def _reports(self, event: OrderEvent | Trade, foresight: _Foresight, instrument: Instrument) -> Iterator[Json]:
         if isinstance(event, Trade):
             for is_maker in (True, False):
                 if self.account == (event.maker_account if is_maker else event.taker_account):
-                    known = self._traded(event, event.maker_order_id if is_maker else event.taker_order_id)
-                    yield _report_to_json("TRADE", known, event, instrument) | _trade_to_json(
-                        event, instrument, is_maker
-                    )
+                    known = self._traded(event, event.maker_order_id if is_maker else event.taker_order_id, foresight)
+                    fields = _trade_to_json(event, instrument, is_maker)
+                    yield _report_to_json("TRADE", known, event, instrument) | fields
+                    yield from self._end_of_list(known.order, event.timestamp)
         elif not event.duplicate:
             order_id = event.order.order_id
+            if (orders := foresight.new_lists.pop(order_id, None)) is not None:
+                self._lists[order_id] = orders
+                yield list_event(orders, event.timestamp, has_ended=False)
             before = self._orders.get(order_id) or KnownOrder(event.order, event.timestamp)
             known = before.after(event)._replace(order=event.order)
             if event.kind is EventKind.ORDER_CANCELED:
                 known = known._replace(reason=event.reason)
-            fields: Json = {}
-            if (match := matches.get((order_id, event.prevented_by_order_id))) is not None:
+            fields = {}
+            if (match := foresight.matches.get((order_id, event.prevented_by_order_id))) is not None:
                 known, fields = known.after(match), self._match_to_json(match, order_id, instrument)
             self._keep(known)
-            if (execution := _execution_of(event)) is not None:
+            if (execution := _execution_of(event, known)) is not None:
                 yield _report_to_json(execution, known, event, instrument) | fields
+            yield from self._end_of_list(event.order, event.timestamp)
 
-    def _traded(self, trade: Trade, order_id: int) -> KnownOrder:
-        """The order after this trade."""
+    def _end_of_list(self, order: OrderState, time: int) -> Iterator[Json]:
+        """The event, if the order was the last live one of a list."""
+        list_id = order.list_id
+        if list_id is not None and not any(one.order_id in self._orders for one in self._lists[list_id]):
+            yield list_event(self._lists.pop(list_id), time, has_ended=True)
+
+    def _traded(self, trade: Trade, order_id: int, foresight: _Foresight) -> KnownOrder:
+        """The order after this trade. One for an amount can trade its whole quantity, and still be canceled."""
         known = self._orders[order_id]
         order = known.order
         leaves = order.leaves_quantity - trade.quantity
         order = msgspec.structs.replace(
             order,
-            status=order.status if leaves else OrderStatus.FILLED,
+            status=order.status if leaves or order_id in foresight.canceled_ids else OrderStatus.FILLED,
             filled_quantity=order.filled_quantity + trade.quantity,
             leaves_quantity=leaves,
             notional=order.notional + trade.price * trade.quantity,
@@ -189,10 +218,17 @@ class AccountEvents:
         }
 
 
-def _by_orders(matches: Iterable[PreventedMatch]) -> _Matches:
-    found: _Matches = {}
-    for match in matches:
-        found[match.taker_order_id, match.maker_order_id] = found[match.maker_order_id, match.taker_order_id] = match
+def _foresight(events: Sequence[Event]) -> _Foresight:
+    found = _Foresight({}, set(), {})
+    for match in prevented_matches(events):
+        taker_id, maker_id = match.taker_order_id, match.maker_order_id
+        found.matches[taker_id, maker_id] = found.matches[maker_id, taker_id] = match
+    for event in events:
+        if isinstance(event, OrderEvent) and not event.duplicate:
+            if event.kind is EventKind.ORDER_CANCELED:
+                found.canceled_ids.add(event.order.order_id)
+            elif event.kind is EventKind.ORDER_ACCEPTED and event.order.list_id is not None:
+                found.new_lists.setdefault(event.order.list_id, []).append(event.order)
     return found
 
 
@@ -209,13 +245,13 @@ def _report_to_json(execution: str, known: KnownOrder, event: OrderEvent | Trade
         "o": shapes.order_type(order),
         "f": shapes.TIMES_IN_FORCE[order.time_in_force],
         "q": decimal_text(order.quantity + known.decrement, quantities),
-        "p": decimal_text(order.price or 0, prices),
+        "p": shapes.limit_price(order, instrument),
         "P": decimal_text(order.stop_price or 0, prices),
         "F": decimal_text(order.display_quantity or 0, quantities),
-        "g": -1,
+        "g": shapes.list_id_of(order),
         "C": order.client_order_id if execution == "CANCELED" else "",
         "x": execution,
-        "X": shapes.order_status(order, known.reason),
+        "X": shapes.order_status(known),
         "r": "NONE",
         "i": order.order_id,
         "l": decimal_text(0, quantities),
@@ -240,14 +276,14 @@ def _report_to_json(execution: str, known: KnownOrder, event: OrderEvent | Trade
     return report | {_LETTERS[name]: value for name, value in shapes.conditional_fields(known, instrument).items()}
 
 
-def _execution_of(event: OrderEvent) -> str | None:
-    """What happened, or None if the client is not told."""
-    if event.kind is EventKind.ORDER_ACCEPTED:
+def _execution_of(event: OrderEvent, known: KnownOrder) -> str | None:
+    """What happened, or None if the client is not told. `known` is the order after the event."""
+    if event.kind in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_ACTIVATED):
         return "NEW"
+    if event.kind is EventKind.ORDER_CANCELED and (status := shapes.order_status(known)) != "EXPIRED_IN_MATCH":
+        return status
     if event.reason is Reason.SELF_TRADE:
         return "TRADE_PREVENTION"
-    if event.kind is EventKind.ORDER_CANCELED:
-        return "CANCELED" if shapes.order_status(event.order, event.reason) == "CANCELED" else "EXPIRED"
     return "REPLACED" if event.kind is EventKind.ORDER_REPLACED else None
 
 

@@ -1,4 +1,4 @@
-"""ccxt.pro: watches the book and its orders, trades, and moves and cancels an order."""
+"""ccxt.pro: watches the book and its orders, trades, moves and cancels an order, and sees a bracket and stops end."""
 
 import asyncio
 import os
@@ -24,6 +24,51 @@ exchange.urls["api"] = {
 # The documentation shows the program up to here.
 
 PAIR = "BTC/USDT"
+
+
+async def trade_at(price: float) -> None:
+    """With itself, between the maker's offers."""
+    for side in ("sell", "buy"):
+        await exchange.create_order(PAIR, "limit", side, 0.01, price)
+
+
+async def heard(order_id: object, status: str) -> None:
+    """Waits for the event that gives the order this status."""
+    while not any((order["id"], order["status"]) == (str(order_id), status) for order in exchange.orders):
+        await exchange.sleep(20)
+
+
+async def bracket() -> None:
+    working = {"workingType": "LIMIT", "workingSide": "BUY", "workingTimeInForce": "GTC", "workingPrice": "101"}
+    above = {"pendingAboveType": "LIMIT_MAKER", "pendingAbovePrice": "100.50"}
+    below = {"pendingBelowType": "STOP_LOSS", "pendingBelowStopPrice": "95"}
+    sizes = {"workingQuantity": "0.1", "pendingQuantity": "0.1", "pendingSide": "SELL"}
+    placed = await exchange.private_post_orderlist_otoco({"symbol": "BTCUSDT", **working, **above, **below, **sizes})
+    _, loss, profit = (order["orderId"] for order in placed["orders"])
+    await exchange.create_order(PAIR, "market", "buy", 0.1)
+    await heard(profit, "closed")
+    await heard(loss, "expired")
+    ended = await exchange.private_get_orderlist({"orderListId": placed["orderListId"]})
+    assert ended["listOrderStatus"] == "ALL_DONE", ended
+
+
+async def stops() -> None:
+    await trade_at(100)
+    trails = {"trailingPercent": 0.5, "stopLossOrTakeProfit": "stopLoss"}
+    trailing = await exchange.create_order(PAIR, "market", "sell", 0.1, None, trails)
+    await trade_at(100.9)
+    await trade_at(100.4)
+    assert (await exchange.fetch_order(trailing["id"], PAIR))["status"] == "open"
+    await trade_at(100.3)
+    await heard(trailing["id"], "closed")
+
+    profit = await exchange.create_order(PAIR, "market", "sell", 0.1, None, {"takeProfitPrice": 100.5})
+    buying = await exchange.create_order(PAIR, "market", "buy", 0.1, None, {"stopLossPrice": 100.5})
+    await trade_at(100.5)
+    await heard(profit["id"], "closed")
+    await heard(buying["id"], "closed")
+    sold = await exchange.create_market_sell_order_with_cost(PAIR, 9.9)
+    assert sold["filled"] == 0.1, sold
 
 
 async def main() -> None:
@@ -52,6 +97,8 @@ async def main() -> None:
         spent = await exchange.create_market_buy_order_with_cost(PAIR, 5)
         assert spent["cost"] == 4.9995, spent
         assert (await exchange.fetch_status())["status"] == "ok"
+        await bracket()
+        await stops()
     finally:
         await exchange.close()
 

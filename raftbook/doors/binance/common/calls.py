@@ -18,7 +18,6 @@ from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common.errors import (
     INVALID_SYMBOL,
     MALFORMED,
-    NOT_REQUIRED,
     UNAVAILABLE,
     UNREAD,
     BinanceError,
@@ -55,7 +54,7 @@ class Signer:
         self.not_after = not_after
         """In ns. The request is not valid any more after this log time."""
         self.order_id = order_id
-        """The client order id, if the request has an order without one. A copy of the request has the same."""
+        """The client's id for an order or a list of the request that has none. A copy of the request has the same."""
 
 
 @final
@@ -283,5 +282,3 @@ NUMBER: Final = Parameter(whole_number)
 AMOUNT: Final = Parameter(number)
 START_TIME: Final = Parameter(_first_time)
 END_TIME: Final = Parameter(_last_time)
-NOT_OFFERED: Final = Parameter(word_of({}), fault=NOT_REQUIRED)
-"""Binance has such a parameter, and raftbook cannot do what it says."""

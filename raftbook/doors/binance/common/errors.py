@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from raftbook.errors import RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.problems import problem_of, unexpected
-from raftbook.vocabulary.commands import Command, ReplaceOrder
+from raftbook.vocabulary.commands import Command, NewList, ReplaceOrder
 from raftbook.vocabulary.types import Reason
 
 
@@ -32,6 +32,11 @@ class BinanceError(Exception):
     def __init__(self, fault: Fault, parameter: str = "") -> None:
         super().__init__(fault.msg)
         self.fault = fault._replace(msg=fault.msg.format(parameter)) if parameter else fault
+        self._form, self._parameter = fault, parameter
+
+    def renamed(self, names: Mapping[str, str]) -> BinanceError:
+        """The same error for a request that has these other names for the parameters."""
+        return BinanceError(self._form, names.get(self._parameter, self._parameter))
 
 
 INTERNAL: Final = Fault(500, -1000, "An unknown error occurred while processing the request.")
@@ -43,6 +48,20 @@ REPEATED: Final = Fault(400, -1101, "Duplicate values for a parameter detected."
 MALFORMED: Final = Fault(400, -1102, "Mandatory parameter '{}' was not sent, was empty/null, or malformed.")
 UNREAD: Final = Fault(400, -1104, "Not all sent parameters were read.")
 NOT_REQUIRED: Final = Fault(400, -1106, "Parameter '{}' sent when not required.")
+TOO_PRECISE: Final = Fault(400, -1111, "Parameter '{}' has too much precision.")
+INVALID_VALUE: Final = Fault(400, -1130, "Data sent for parameter '{}' is not valid.")
+INVALID_ORDER: Final = Fault(400, -1014, "Unsupported order combination.")
+TRAILING_DELTA: Final = Fault(400, -1013, "Filter failure: TRAILING_DELTA")
+INVALID_PEG: Final = Fault(400, -1210, "Invalid pegPriceType.")
+INVALID_PEG_OFFSET: Final = Fault(400, -1211, "Invalid pegOffsetType.")
+NOT_PEGGABLE: Final = Fault(400, -2010, "This order type may not use pegged price.")
+WRONG_PEG: Final = Fault(400, -2010, "This price peg cannot be used with this order type.")
+NOT_FOR_PAIRS: Final = Fault(400, -1158, "Order type not supported in OCO.")
+BOTH_LIMITS: Final = Fault(400, -1168, "At least one OCO order must be contingent.")
+WRONG_PRICES: Final = Fault(400, -2010, "The relationship of the prices for the orders is not correct.")
+OPO_WORKING_SELLS: Final = Fault(400, -1222, "Working order in an OPO list must be a bid.")
+OPO_PENDING_BUYS: Final = Fault(400, -1223, "Pending orders in an OPO list must be asks.")
+BUYING_EXIT: Final = Fault(400, -1106, "A pending order that buys needs a price; send pendingType LIMIT, not MARKET.")
 INVALID_TIME_IN_FORCE: Final = Fault(400, -1115, "Invalid timeInForce.")
 INVALID_TYPE: Final = Fault(400, -1116, "Invalid orderType.")
 INVALID_SIDE: Final = Fault(400, -1117, "Invalid side.")
@@ -71,6 +90,7 @@ REPLACED_PARTLY: Final = Fault(409, -2021, "Order cancel-replace partially faile
 NOT_REPLACED: Final = Fault(400, -2022, "Order cancel-replace failed.")
 NOT_LOWERED: Final = Fault(400, -2038, "Order amend (quantity increase) is not supported.")
 NOT_CHANGED: Final = Fault(400, -2038, "The requested action would change no state; rejecting.")
+PENDING_OPO: Final = Fault(400, -2038, "Order amend (pending OPO order) is not supported.")
 KEEPS_ITS_ID: Final = Fault(
     400, -2038, "An amended order keeps its client order id; send that as newClientOrderId, or none."
 )
@@ -85,6 +105,7 @@ _UNKNOWN_OUTCOME: Final = Fault(
 )
 _PRICE: Final = Fault(400, -1013, "Filter failure: PRICE_FILTER")
 _QUANTITY: Final = Fault(400, -1013, "Filter failure: LOT_SIZE")
+_NO_LEVEL: Final = Fault(400, -2010, "Order book liquidity is too low for this pegged order.")
 _NO_MARKET: Final = Fault(400, -2010, "Market is closed.")
 
 _FAULTS: Final[Mapping[str, Fault]] = {
@@ -104,7 +125,7 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.UNKNOWN_SYMBOL: INVALID_SYMBOL,
     Reason.UNKNOWN_ORDER: NOT_CANCELED,
     Reason.MALFORMED: NOT_CANCELED,  # Only an order id that no order can have leads to it.
-    Reason.INVALID_ORDER: Fault(400, -1014, "Unsupported order combination."),
+    Reason.INVALID_ORDER: INVALID_ORDER,
     Reason.PRICE_TOO_PRECISE: _PRICE,
     Reason.PRICE_NOT_ON_TICK: _PRICE,
     Reason.QUANTITY_TOO_PRECISE: _QUANTITY,
@@ -134,19 +155,32 @@ _PRECISION: Final = 8
 """Binance refuses more decimals before it looks at its filters. Here, an instrument can allow more."""
 _NUMBERS: Final[Mapping[str, Mapping[str, str]]] = {
     Reason.PRICE_TOO_PRECISE: {"price": "price", "stop_price": "stopPrice"},
-    Reason.QUANTITY_TOO_PRECISE: {"quantity": "quantity", "display_quantity": "icebergQty", "spend": "quoteOrderQty"},
+    Reason.QUANTITY_TOO_PRECISE: {
+        "quantity": "quantity",
+        "display_quantity": "icebergQty",
+        "spend": "quoteOrderQty",
+        "proceeds": "quoteOrderQty",
+    },
 }
 """The fields of a command that such a refusal can be about, with the names of their parameters."""
 
 
 def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fault:
     """What Binance calls this refusal of the exchange. One that it does not know keeps raftbook's own words."""
+    if (error := too_precise(reason, command)) is not None:
+        return error.fault
+    if reason is Reason.NO_LIQUIDITY and (isinstance(command, NewList) or getattr(command, "peg", None) is not None):
+        return _NO_LEVEL
+    return _FAULTS.get(reason) or Fault(409, INTERNAL.code, detail or reason.replace("_", " "))
+
+
+def too_precise(reason: Reason, command: Command) -> BinanceError | None:
+    """The error, if the refusal is about a number that has too many decimals for Binance. Amounts have no filter."""
     for field, parameter in _NUMBERS.get(reason, {}).items():
         number = getattr(command, field, None)
-        if number is not None and (field == "spend" or number.to_units(_PRECISION) is None):  # `spend` has no filter.
-            name = "newQty" if isinstance(command, ReplaceOrder) else parameter
-            return Fault(400, -1111, f"Parameter '{name}' has too much precision.")
-    return _FAULTS.get(reason) or Fault(409, INTERNAL.code, detail or reason.replace("_", " "))
+        if number is not None and (parameter == "quoteOrderQty" or number.to_units(_PRECISION) is None):
+            return BinanceError(TOO_PRECISE, "newQty" if isinstance(command, ReplaceOrder) else parameter)
+    return None
 
 
 def needs_level(what: str, level: int) -> Fault:

@@ -73,7 +73,7 @@ class Signatures:
         times = self._take_times(given, now)
         # If no keys are required, the signature can be anything, so the parameters must tell two orders apart.
         proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
-        order_id = urlsafe_b64encode(sha256(proof).digest())[:22].decode() if needs_id else ""
+        order_id = id_made_of(proof) if needs_id else ""
         return _signed_in(caller, record, key, times, order_id)
 
     def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role, now: int) -> Signer:
@@ -135,8 +135,13 @@ class Signatures:
         return raw
 
 
+def id_made_of(data: bytes) -> str:
+    return urlsafe_b64encode(sha256(data).digest())[:22].decode()
+
+
 def _has_unnamed_order(given: dict[str, str]) -> bool:
-    return "side" in given and "newClientOrderId" not in given
+    """A list counts as one."""
+    return "newClientOrderId" not in given and ("side" in given or "workingSide" in given)
 
 
 def _sorted_parameters(given: dict[str, str]) -> bytes:

@@ -13,11 +13,11 @@ _LABEL: Final = re.compile(r"bn:([0-9]*):([0-9]*):(?:([0-9]+)(?:\.([0-9]{1,18}))
 
 
 class Echo(NamedTuple):
-    """`strategyId`, `strategyType` and `quoteOrderQty`."""
+    """`strategyId` and `strategyType`. `amount` is the `quoteOrderQty` of a buy, or the `price` of a pegged order."""
 
     strategy_id: int | None = None
     strategy_type: int | None = None
-    quote_quantity: Number | None = None
+    amount: Number | None = None
 
 
 NO_ECHO: Final = Echo()
@@ -26,7 +26,7 @@ NO_ECHO: Final = Echo()
 def label_of(echo: Echo) -> str:
     """It has at most 63 characters. Equal amounts give the same label, so that a copy of an order is recognized."""
     strategy = ["" if number is None else str(number) for number in (echo.strategy_id, echo.strategy_type)]
-    amount = "" if echo.quote_quantity is None else number_text(echo.quote_quantity.in_lowest_terms())
+    amount = "" if echo.amount is None else number_text(echo.amount.in_lowest_terms())
     return ":".join(["bn", *strategy, amount])
 
 

@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from raftbook.doors.binance.common.shapes import MILLISECOND_NS, PREVENTIONS, notional
+from raftbook.doors.binance.common.shapes import (
+    MILLISECOND_NS,
+    PREVENTIONS,
+    TAKE_PROFIT_TYPES,
+    TRAILING_DELTAS,
+    notional,
+)
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import average_price
 from raftbook.market_data.aggregates import Aggregate
@@ -39,8 +45,13 @@ def level_to_json(level: tuple[int, int], instrument: Instrument) -> list[str]:
 # --- Instruments ------------------------------------------------------------------------------------------------------
 
 
-def instrument_to_json(instrument: Instrument, status: TradingStatus, *, has_permission_sets: bool) -> Json:
-    """An entry of `exchangeInfo`."""
+def instrument_to_json(
+    instrument: Instrument, status: TradingStatus, *, has_permission_sets: bool, has_lists: bool
+) -> Json:
+    """An entry of `exchangeInfo`. The feature level that has lists also has take-profits, trailing stops and pegs."""
+    order_types = ["LIMIT", "LIMIT_MAKER", "MARKET", "STOP_LOSS", "STOP_LOSS_LIMIT"]
+    if has_lists:
+        order_types += TAKE_PROFIT_TYPES.values()
     return {
         "symbol": instrument.symbol,
         "status": STATUSES[status],
@@ -51,19 +62,19 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus, *, has_per
         "quoteAssetPrecision": _PRECISION,
         "baseCommissionPrecision": _PRECISION,
         "quoteCommissionPrecision": _PRECISION,
-        "orderTypes": ["LIMIT", "LIMIT_MAKER", "MARKET", "STOP_LOSS", "STOP_LOSS_LIMIT"],
+        "orderTypes": order_types,
         "icebergAllowed": True,
-        "ocoAllowed": False,
-        "otoAllowed": False,
-        "opoAllowed": False,
+        "ocoAllowed": has_lists,
+        "otoAllowed": has_lists,
+        "opoAllowed": has_lists,
         "quoteOrderQtyMarketAllowed": True,
-        "allowTrailingStop": False,
+        "allowTrailingStop": has_lists,
         "cancelReplaceAllowed": True,
         "amendAllowed": True,
-        "pegInstructionsAllowed": False,
+        "pegInstructionsAllowed": has_lists,
         "isSpotTradingAllowed": True,
         "isMarginTradingAllowed": False,
-        "filters": filters_to_json(instrument),
+        "filters": filters_to_json(instrument, has_trailing=has_lists),
         "permissions": [],
         "permissionSets": [["SPOT"]] if has_permission_sets else [],
         "defaultSelfTradePreventionMode": PREVENTIONS[instrument.self_trade_prevention],
@@ -71,7 +82,7 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus, *, has_per
     }
 
 
-def filters_to_json(instrument: Instrument) -> list[Json]:
+def filters_to_json(instrument: Instrument, *, has_trailing: bool) -> list[Json]:
     """The price's comes first, and both of the notional are never missing: some clients rely on each."""
     prices, quantities = instrument.price_decimals, instrument.quantity_decimals
     tick, lot = decimal_text(instrument.tick_size, prices), decimal_text(instrument.lot_size, quantities)
@@ -113,6 +124,11 @@ def filters_to_json(instrument: Instrument) -> list[Json]:
         filters.append({"filterType": "PERCENT_PRICE_BY_SIDE", **by_side, "avgPriceMins": 0})
     if instrument.max_open_orders is not None:
         filters.append({"filterType": "MAX_NUM_ORDERS", "maxNumOrders": instrument.max_open_orders})
+    if has_trailing:
+        least, most = TRAILING_DELTAS[0], TRAILING_DELTAS[-1]
+        above = {"minTrailingAboveDelta": least, "maxTrailingAboveDelta": most}
+        below = {"minTrailingBelowDelta": least, "maxTrailingBelowDelta": most}
+        filters.append({"filterType": "TRAILING_DELTA", **above, **below})
     return filters
 
 

@@ -39,6 +39,7 @@ def order_id_in(order: bytes) -> i64:
 
 
 def acknowledged_text(order: bytes, time: i64, instrument: Instrument) -> bytes:
+    """Of any order that is in no list."""
     out = BytesWriter()
     _write_names(out, order, None, instrument)
     _write_time(out, time)

@@ -6,19 +6,21 @@ import sys
 import zlib
 from typing import Final
 
+from raftbook.desk.list_pasts import order_states
 from raftbook.desk.order_pasts import if_answered, last_change
 from raftbook.doors.binance.common import market_shapes, shapes
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.doors.binance.common.rate_limits import key_limits
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.handlers.market import find_trades, named_instruments
+from raftbook.doors.binance.handlers.new_orders import LEVEL
 from raftbook.engine.state.listing import Fees
-from raftbook.history.questions import TAKER, Answer, Find, Page
+from raftbook.history.questions import TAKER, Find, Page
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.events import OrderState
+from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import AccountStatus, Side
 
@@ -34,19 +36,25 @@ _MOST_OPEN_ORDERS: Final = 1_000
 
 
 async def trades(call: Call) -> Items:
-    instrument = call.instrument()
-    found = await find_trades(call, "fills", accounts=(call.known_signer.account,))
-    return Items(found, lambda answer: _trade(answer, instrument))
+    instrument, name = call.instrument(), call.known_signer.account
+    found = await find_trades(call, "fills", accounts=(name,))
+    sides = [(decode_trade(answer.item), bool(answer.note & TAKER)) for answer in found]
+    has_lists = call.reads.state.exchange.feature_level >= LEVEL
+    orders = await order_states(call.reads, name, {_order_id(*side) for side in sides if has_lists})
+    return Items(sides, lambda side: _trade(side[0], side[1], orders.get(_order_id(*side)), instrument))
 
 
-def _trade(answer: Answer, instrument: Instrument) -> Json:
-    trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
+def _order_id(trade: Trade, is_taker: bool) -> int:
+    return trade.taker_order_id if is_taker else trade.maker_order_id
+
+
+def _trade(trade: Trade, is_taker: bool, order: OrderState | None, instrument: Instrument) -> Json:
     fill = shapes.fill_to_json(trade, instrument, is_maker=not is_taker)
     return {
         "symbol": instrument.symbol,
         "id": fill.pop("tradeId"),
-        "orderId": trade.taker_order_id if is_taker else trade.maker_order_id,
-        "orderListId": -1,
+        "orderId": _order_id(trade, is_taker),
+        "orderListId": shapes.NO_LIST if order is None else shapes.list_id_of(order),
         **fill,
         "quoteQty": shapes.notional(instrument, trade.price * trade.quantity),
         "time": trade.timestamp // MILLISECOND_NS,
@@ -149,9 +157,10 @@ def fees_of(call: Call, instrument: Instrument) -> Fees:
 
 async def filters(call: Call) -> Json:
     """All accounts have the same."""
+    has_trailing = call.reads.state.exchange.feature_level >= LEVEL
     return {
         "exchangeFilters": [],
-        "symbolFilters": market_shapes.filters_to_json(call.instrument()),
+        "symbolFilters": market_shapes.filters_to_json(call.instrument(), has_trailing=has_trailing),
         "assetFilters": [],
     }
 

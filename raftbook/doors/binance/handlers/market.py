@@ -17,6 +17,7 @@ from raftbook.doors.binance.common.errors import (
 )
 from raftbook.doors.binance.common.rate_limits import all_limits
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.doors.binance.handlers.new_orders import LEVEL
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.engine.state.order_book import BookSide
 from raftbook.history.questions import (
@@ -74,9 +75,11 @@ async def exchange_info(call: Call) -> Json:
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
     has_sets = values["showPermissionSets"] is not False
+    has_lists = call.reads.state.exchange.feature_level >= LEVEL
 
     def write(instrument: Instrument) -> Json:
-        return market_shapes.instrument_to_json(instrument, statuses[instrument.symbol], has_permission_sets=has_sets)
+        status = statuses[instrument.symbol]
+        return market_shapes.instrument_to_json(instrument, status, has_permission_sets=has_sets, has_lists=has_lists)
 
     return {
         "timezone": "UTC",

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
 from msgspec import Raw
 
-from raftbook.desk.order_pasts import KnownOrder, best_known, entered_terms
+from raftbook.desk.list_pasts import best_known_lists, remembered_orders
+from raftbook.desk.order_pasts import KnownOrder, entered_terms
 from raftbook.desk.order_search import LIVE
-from raftbook.doors.binance.common import shapes
-from raftbook.doors.binance.common.calls import TIMEOUT_S, Call
+from raftbook.doors.binance.common import list_shapes, shapes
+from raftbook.doors.binance.common.calls import Call
 from raftbook.doors.binance.common.errors import (
     DUPLICATE,
     KEEPS_ITS_ID,
@@ -20,6 +20,7 @@ from raftbook.doors.binance.common.errors import (
     NOT_CHANGED,
     NOT_LOWERED,
     NOT_REPLACED,
+    PENDING_OPO,
     REPLACED_PARTLY,
     RESTRICTED,
     UNAVAILABLE,
@@ -27,8 +28,9 @@ from raftbook.doors.binance.common.errors import (
     fault_of,
     needs_level,
 )
+from raftbook.doors.binance.handlers.answers import canceled_documents, reason_of_end
 from raftbook.doors.binance.handlers.new_orders import LEVEL, OF_MATCHING, check_order, new_order
-from raftbook.doors.binance.handlers.order_reads import find_order, named_order
+from raftbook.doors.binance.handlers.order_reads import catch_up, find_order, named_order
 from raftbook.doors.binance.handlers.orders import (
     Cancellation,
     Placement,
@@ -37,15 +39,16 @@ from raftbook.doors.binance.handlers.orders import (
     execute,
     order_of,
     read_cancel,
-    reason_of_end,
 )
+from raftbook.engine.exchange import Exchange
 from raftbook.errors import RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import MAX_INTEGER, Number, Reason
+from raftbook.vocabulary.types import MAX_INTEGER, Number, OrderStatus, Reason
 
 RESTRICTIONS: Final = {"ONLY_NEW": "NEW", "ONLY_PARTIALLY_FILLED": "PARTIALLY_FILLED"}
 """The status that an order must have, by the value of `cancelRestrictions`."""
@@ -63,12 +66,11 @@ async def _cancel(cancellation: Cancellation) -> Execution:
     call, command = cancellation.call, cancellation.command
     status = call.values["cancelRestrictions"]
     if status is not None:
-        await asyncio.sleep(0)  # Earlier commands of the connection enter the log first.
-        await call.desk.catch_up(None, is_linearizable=True, wait_s=TIMEOUT_S)
+        await catch_up(call)
         order = named_order(call, command.order_id, command.client_order_id)
         if order is None or order.status not in LIVE:
             raise BinanceError(NOT_CANCELED)
-        if shapes.order_status(order, None) != status:
+        if shapes.order_status(KnownOrder(order)) != status:
             raise BinanceError(RESTRICTED)
         command = command._replace(order_id=order.order_id, client_order_id=None)
     return await execute(call, command)
@@ -77,18 +79,10 @@ async def _cancel(cancellation: Cancellation) -> Execution:
 async def cancel_all(call: Call) -> Items:
     instrument, signer = call.instrument(), call.known_signer
     execution = await execute(call, CancelAll(signer.account, instrument.symbol, None, signer.not_after))
-    orders = [event.order for event in execution.events if isinstance(event, OrderEvent)]
-    if not orders:
+    documents = await canceled_documents(call, execution, None, instrument)
+    if not documents.values:
         raise BinanceError(NOT_CANCELED)
-    exchange = call.reads.state.exchange
-    changed = [order for order in orders if entered_terms(exchange, order.order_id) is not None]
-    pasts = {known.order.order_id: known for known in await best_known(call.reads, changed)}
-
-    def canceled(order: OrderState) -> Json:
-        known = pasts.get(order.order_id) or KnownOrder(order)
-        return shapes.canceled_to_json(known, None, execution.timestamp, instrument)
-
-    return Items(orders, canceled)
+    return documents
 
 
 # --- Cancel and replace -----------------------------------------------------------------------------------------------
@@ -150,7 +144,8 @@ def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None)
     if namesake is None or old is None or old.status not in LIVE:
         return
     is_copy = call.values["newClientOrderId"] is None  # The id is made from the signature.
-    if is_copy or (namesake.status in LIVE and namesake.order_id != old.order_id):
+    ends_too = (namesake.list_id or namesake.order_id) == (old.list_id or old.order_id)
+    if is_copy or (namesake.status in LIVE and not ends_too):
         raise BinanceError(DUPLICATE)
     if call.reads.state.exchange.feature_level < LEVEL:
         raise BinanceError(needs_level("Using a client order id again", LEVEL))
@@ -182,6 +177,8 @@ async def amend(call: Call) -> Json:
     known = await find_order(call)
     if call.values["newClientOrderId"] not in (None, known.order.client_order_id):
         raise BinanceError(KEEPS_ITS_ID)
+    if _is_in_pending_opo(call.reads.state.exchange, known.order):
+        raise BinanceError(PENDING_OPO)
     units = quantity.to_units(instrument.quantity_decimals)
     if units is not None:
         units -= known.decrement  # Binance counts it as a part of the quantity.
@@ -193,5 +190,17 @@ async def amend(call: Call) -> Json:
     )
     event = execution.events[0]
     assert isinstance(event, OrderEvent), "an order was changed"
-    amended = known._replace(order=order_of(execution), reason=reason_of_end(execution))
-    return shapes.amended_to_json(amended, event, instrument)
+    order = order_of(execution)
+    amended = known._replace(order=order, reason=reason_of_end(execution, order.order_id))
+    document = shapes.amended_to_json(amended, event, instrument)
+    if order.list_id is not None:
+        lists = await best_known_lists(call.reads, signer.account, [order.list_id])
+        document["listStatus"] = list_shapes.amended_list_to_json(lists.get(order.list_id, [amended]))
+    return document
+
+
+def _is_in_pending_opo(exchange: Exchange, order: OrderState) -> bool:
+    """Whether its list has an inactive exit with the quantity of the entry. It would not follow an amended entry."""
+    orders = [] if order.list_id is None else remembered_orders(exchange, order.account, order.list_id)
+    entered = [entered_terms(exchange, one.order_id) for one in orders if one.status is OrderStatus.INACTIVE]
+    return any(terms is not None and terms.quantity == NONE for terms in entered)

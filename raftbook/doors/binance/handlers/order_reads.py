@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -17,7 +18,7 @@ from raftbook.desk.order_pasts import (
 )
 from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
 from raftbook.doors.binance.common import shapes
-from raftbook.doors.binance.common.calls import Call, is_listed
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.doors.binance.common.errors import (
     ARCHIVED,
     BAD_COMBINATION,
@@ -31,11 +32,19 @@ from raftbook.history.items import CHANGES_LEVEL, PreventedMatch
 from raftbook.history.questions import Find, FindEnds
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.types import MAX_INTEGER, EventKind, OrderStatus
 
 _AT_ONCE: Final = 1_000
 """A search by time asks the history about so many orders at a time."""
+
+
+async def catch_up(call: Call) -> None:
+    """Waits until this node has all that was executed before, and the earlier commands of the connection."""
+    await asyncio.sleep(0)  # Those enter the log first.
+    await call.desk.catch_up(None, is_linearizable=True, wait_s=TIMEOUT_S)
+
 
 # --- One order --------------------------------------------------------------------------------------------------------
 
@@ -87,7 +96,7 @@ async def _forgotten_order(call: Call, order_id: int, client_order_id: str | Non
 async def open_orders(call: Call) -> Items:
     instruments = call.reads.state.exchange.instruments
     symbol = None if call.values["symbol"] is None else call.instrument().symbol
-    found = [one for one in await _find(call, symbol, LIVE) if is_listed(instruments[one.symbol])]
+    found = [one for one in await account_orders(call, symbol, LIVE) if is_listed(instruments[one.symbol])]
     return _written(call, await best_known(call.reads, found))
 
 
@@ -95,15 +104,21 @@ async def all_orders(call: Call) -> Items:
     """By rising id: from `orderId` or `startTime` on, or else the latest. Times are those of the last change."""
     symbol, values = call.instrument().symbol, call.values
     from_id, from_time, to_time, limit = values["orderId"], values["startTime"], values["endTime"], values["limit"]
-    times = range(from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS)
+    times = times_of(call)
     if from_time is None and to_time is None:
-        found = await _find(call, symbol, tuple(OrderStatus), from_id or 0)
+        found = await account_orders(call, symbol, tuple(OrderStatus), from_id or 0)
         known = await known_orders(call.reads, found[-limit:] if from_id is None else found[:limit])
     elif from_id is not None:
-        known = await _changed_in(call, await _find(call, symbol, tuple(OrderStatus), from_id), times, limit)
+        known = await _changed_in(call, await account_orders(call, symbol, tuple(OrderStatus), from_id), times, limit)
     else:
         known = await _by_time(call, symbol, times, limit, newest_first=from_time is None)
     return _written(call, known)
+
+
+def times_of(call: Call) -> range:
+    """From `startTime` to `endTime`, in ns."""
+    from_time, to_time = call.values["startTime"], call.values["endTime"]
+    return range(from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS)
 
 
 async def _changed_in(call: Call, orders: Sequence[OrderState], times: range, limit: int) -> list[KnownOrder]:
@@ -119,7 +134,7 @@ async def _changed_in(call: Call, orders: Sequence[OrderState], times: range, li
 
 async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_first: bool) -> list[KnownOrder]:
     """The orders that changed first, or last. So a client that goes on from there misses none."""
-    live = await _changed_in(call, await _find(call, symbol, LIVE), times, sys.maxsize)
+    live = await _changed_in(call, await account_orders(call, symbol, LIVE), times, sys.maxsize)
     accounts = (call.known_signer.account,)
     question = Find(
         "orders", limit, accounts, symbol, from_time=times.start, to_time=times.stop, newest_first=newest_first
@@ -129,7 +144,7 @@ async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_
     return sorted(page, key=lambda one: one.order.order_id)
 
 
-async def _find(
+async def account_orders(
     call: Call, symbol: str | None, statuses: Collection[OrderStatus], from_order_id: int = 0
 ) -> list[OrderState]:
     """The orders of the account, by rising id."""
@@ -142,11 +157,6 @@ async def _find(
 def _written(call: Call, orders: Sequence[KnownOrder]) -> Items:
     instruments = call.reads.state.exchange.instruments
     return Items(orders, lambda known: shapes.known_order_to_json(known, instruments[known.order.symbol]))
-
-
-async def order_lists(_: Call) -> list[Json]:
-    """There are no lists of orders."""
-    return []
 
 
 # --- Changes of one order ---------------------------------------------------------------------------------------------
@@ -163,10 +173,13 @@ async def amendments(call: Call) -> list[Json]:
     entered = entered_terms(call.reads.state.exchange, values["orderId"])
     if entered is None:
         raise BinanceError(ARCHIVED)  # The history does not have the quantity that it was entered with.
-    found, quantity, decrement = [], entered.quantity, 0
+    found, decrement = [], 0
+    quantity = None if entered.quantity == NONE else entered.quantity  # An exit may have left it to the exchange.
     for change in changes:
         if isinstance(change, PreventedMatch):
             decrement += change.quantity_of(values["orderId"])
+        elif change.kind is EventKind.ORDER_ACTIVATED:
+            quantity = change.order.quantity
         elif change.kind is EventKind.ORDER_REPLACED:
             before, quantity = quantity, change.order.quantity + decrement
             if (change.sequence or 0) >= (values["fromExecutionId"] or 0):
@@ -210,10 +223,12 @@ async def _price_at(call: Call, match: PreventedMatch, makers: dict[int, list[Ch
     replaces = _replaces(makers[maker_id])
     if earlier := [one for one in replaces if (one.sequence or 0) < match.sequence]:
         return earlier[-1].order.price
+    maker = exchange.order(maker_id)
     if replaces:
         entered = entered_terms(exchange, maker_id)
-        return entered.price if entered is not None and entered.price > 0 else None
-    if (maker := exchange.order(maker_id)) is not None:
+        is_pegged = getattr(maker, "peg", None) is not None  # Its entered price is only a limit.
+        return entered.price if entered is not None and entered.price > 0 and not is_pegged else None
+    if maker is not None:
         return maker.price
     forgotten = await _forgotten_order(call, maker_id)
     return None if forgotten is None else forgotten.order.price

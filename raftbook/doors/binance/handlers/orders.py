@@ -6,7 +6,7 @@ from typing import Final, final
 
 from msgspec import Raw
 
-from raftbook.desk.order_pasts import KnownOrder, best_known, entered_terms, known_orders
+from raftbook.desk.order_pasts import entered_terms, known_orders
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.doors.binance.common.errors import (
@@ -19,17 +19,17 @@ from raftbook.doors.binance.common.errors import (
 )
 from raftbook.doors.binance.common.order_text import acknowledged_text, canceled_text, order_id_in, placed_text
 from raftbook.doors.binance.handlers.account import fees_of, fills
+from raftbook.doors.binance.handlers.answers import canceled_documents, known_after, placed_document
 from raftbook.doors.binance.handlers.new_orders import OF_MATCHING, Kind, check_order, new_order
 from raftbook.doors.binance.handlers.order_reads import is_named
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import OutcomeUnknownError
-from raftbook.history.items import prevented_matches
 from raftbook.json_format import Json, dumps
-from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewOrder, ReplaceOrder
-from raftbook.vocabulary.events import OrderEvent, OrderState, Rejection, Trade
+from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
+from raftbook.vocabulary.events import OrderState, Rejection, Trade
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import EventKind, Reason
+from raftbook.vocabulary.types import Reason
 
 _Raw: Final = Raw
 
@@ -65,7 +65,10 @@ class Placement:
                     trades.append(shapes.fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id))
         shown = trades if answer_type == "FULL" else None
         text = placed_text(execution.order_bytes(), time, shown, instrument) if is_plain else None
-        return text or dumps(self._document(execution, shown))
+        if text is not None:
+            return text
+        known = known_after(execution, order_of(execution))
+        return dumps(placed_document(self.call, execution, known, instrument, has_fills=shown is not None))
 
     async def answer_from_history(self, execution: Execution) -> bytes:
         """A copy is answered with the order as it stands."""
@@ -80,25 +83,6 @@ class Placement:
         kind: Kind = values["type"]
         given: str | None = values["newOrderRespType"]
         return given or kind.answer
-
-    def _document(self, execution: Execution, trades: list[Json] | None) -> Json:
-        order, instrument = order_of(execution), self._instrument
-        known = KnownOrder(order, execution.timestamp, execution.timestamp, reason_of_end(execution))
-        for event in execution.events:
-            if isinstance(event, OrderEvent) and event.order.order_id == order.order_id:
-                known = known.after(event)
-        matches: list[Json] = []
-        for match in prevented_matches(execution.events):
-            if order.order_id in (match.taker_order_id, match.maker_order_id):
-                known = known.after(match)
-            if order.order_id == match.taker_order_id:
-                maker = self.call.reads.state.exchange.order(match.maker_order_id)
-                price = match.price or (None if maker is None else maker.price)
-                matches.append(shapes.match_to_json(match, price, instrument))
-        document = shapes.placed_to_json(known, trades, instrument)
-        if matches:
-            document["preventedMatches"] = matches
-        return document
 
 
 @final
@@ -116,16 +100,12 @@ class Cancellation:
         order = execution.order_bytes()
         if entered_terms(self.call.reads.state.exchange, order_id_in(order)) is not None:
             return None
-        text = canceled_text(order, self._name, execution.timestamp, self._instrument)
-        return text or self._text(KnownOrder(order_of(execution)), execution)
+        return canceled_text(order, self._name, execution.timestamp, self._instrument)
 
     async def answer_from_history(self, execution: Execution) -> bytes:
-        """The terms of the order have changed. Only the history knows whether self-trade prevention did that."""
-        (known,) = await best_known(self.call.reads, [order_of(execution)])
-        return self._text(known, execution)
-
-    def _text(self, known: KnownOrder, execution: Execution) -> bytes:
-        return dumps(shapes.canceled_to_json(known, self._name, execution.timestamp, self._instrument))
+        """The order is not plain, or its terms have changed. An order of a list is answered with the list."""
+        documents = await canceled_documents(self.call, execution, self._name, self._instrument)
+        return dumps(documents.write(documents.values[0]))
 
 
 Submission = Placement | Cancellation
@@ -174,7 +154,9 @@ async def place(call: Call) -> Raw:
 async def test(call: Call) -> Json:
     """Checks the order, except against the book and the balance. It enters nothing."""
     instrument, exchange = call.instrument(), call.reads.state.exchange
-    check_order(exchange, new_order(call, exchange), (Reason.NO_LIQUIDITY, *OF_MATCHING))
+    command = new_order(call, exchange)
+    # The filters cannot be checked for a peg that finds no price.
+    check_order(exchange, command, (Reason.NO_LIQUIDITY, *OF_MATCHING) if command.peg is None else OF_MATCHING)
     if call.values["computeCommissionRates"]:
         return shapes.commissions_to_json(fees_of(call, instrument), "ForOrder")
     return {}
@@ -183,13 +165,18 @@ async def test(call: Call) -> Json:
 # --- Executions -------------------------------------------------------------------------------------------------------
 
 
-async def execute(call: Call, command: NewOrder | CancelOrder | CancelAll | ReplaceOrder) -> Execution:
-    """Submits a command of the signer. Raises for what the exchange refuses."""
+async def submit(call: Call, command: Command) -> Execution:
+    """Submits a command of the signer."""
     if call.submit is None:
         (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
     else:
         report = await call.submit(call.caller, command)
-    execution = execution_of(report)
+    return execution_of(report)
+
+
+async def execute(call: Call, command: Command) -> Execution:
+    """As `submit`. Raises for what the exchange refuses."""
+    execution = await submit(call, command)
     if not execution.accepted:
         raise BinanceError(refusal_in(execution))
     return execution
@@ -219,16 +206,3 @@ def order_of(execution: Execution) -> OrderState:
     order = execution.order
     assert order is not None, "an order was entered, changed or canceled"
     return order
-
-
-def reason_of_end(execution: Execution) -> str | None:
-    """Why the order of the command was canceled, if it was."""
-    order_id = order_of(execution).order_id
-    for event in execution.events:
-        if (
-            isinstance(event, OrderEvent)
-            and event.kind is EventKind.ORDER_CANCELED
-            and event.order.order_id == order_id
-        ):
-            return event.reason
-    return None

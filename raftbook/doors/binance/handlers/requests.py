@@ -8,7 +8,6 @@ from raftbook.doors.binance.common.calls import (
     AMOUNT,
     END_TIME,
     FLAG,
-    NOT_OFFERED,
     NUMBER,
     REQUIRED,
     START_TIME,
@@ -18,21 +17,28 @@ from raftbook.doors.binance.common.calls import (
     Request,
     matching,
     up_to,
+    whole_number,
     word_of,
 )
 from raftbook.doors.binance.common.errors import (
     ILLEGAL_ID,
+    INVALID_PEG,
+    INVALID_PEG_OFFSET,
     INVALID_PREVENTION,
     INVALID_RESTRICTIONS,
     INVALID_SIDE,
     INVALID_TIME_IN_FORCE,
     INVALID_TYPE,
+    INVALID_VALUE,
 )
-from raftbook.doors.binance.common.shapes import PREVENTIONS, SIDES
+from raftbook.doors.binance.common.shapes import PEG_OFFSET_TYPE, PEGS, PREVENTIONS, SIDES
 from raftbook.doors.binance.handlers import (
     account,
     klines,
+    list_reads,
+    lists,
     market,
+    new_lists,
     new_orders,
     order_changes,
     order_reads,
@@ -54,6 +60,23 @@ _PAGE: Final = {**_TRADES, "startTime": START_TIME, "endTime": END_TIME}
 _SYMBOL: Final = {"symbol": REQUIRED, "symbolStatus": market.SYMBOL_STATUS}
 _SYMBOLS: Final = {**_SYMBOL, "symbol": TEXT, "symbols": TEXTS}
 _TICKERS: Final = {**_SYMBOLS, "type": matching("FULL|MINI")}
+
+_MOST_PEG_OFFSET: Final = 100
+
+
+def _read_delta(text: str) -> int:
+    """Binance declares some of these parameters as decimals, so clients may send 150.0."""
+    whole, _, fraction = text.partition(".")
+    if fraction.strip("0"):
+        raise ValueError(text)
+    return whole_number(whole)
+
+
+def _read_peg_offset(text: str) -> int:
+    if (offset := whole_number(text)) > _MOST_PEG_OFFSET:
+        raise ValueError(text)
+    return offset
+
 
 _KNOWN_NAME: Final = matching(CLIENT_ORDER_ID_PATTERN.pattern)
 _CLIENT_ORDER_ID: Final = matching(r"[A-Za-z0-9._:/\-]{1,36}")._replace(fault=ILLEGAL_ID)
@@ -77,9 +100,20 @@ _ORDER: Final = {
     ),
     "strategyId": NUMBER,
     "strategyType": NUMBER,
-    **dict.fromkeys(("trailingDelta", "pegPriceType", "pegOffsetType", "pegOffsetValue"), NOT_OFFERED),
+    "trailingDelta": Parameter(_read_delta),
+    "pegPriceType": Parameter(word_of({word: peg for peg, word in PEGS.items()}), fault=INVALID_PEG),
+    "pegOffsetType": matching(PEG_OFFSET_TYPE)._replace(fault=INVALID_PEG_OFFSET),
+    "pegOffsetValue": Parameter(_read_peg_offset, fault=INVALID_VALUE),
 }
 _NAMED_ORDER: Final = {"symbol": REQUIRED, "orderId": NUMBER, "origClientOrderId": _KNOWN_NAME}
+
+
+def _new_list(path: str, name: str, form: new_lists.Form) -> Request:
+    parameters = {name: _ORDER[name] for name in ("symbol", "newOrderRespType", "selfTradePreventionMode")}
+    parameters |= {own: _ORDER[name] for names in form.orders for name, own in names.items()}
+    handle = lists.placing(form)
+    return Request(f"POST /api/v3/{path}", name, handle, Role.TRADE, **parameters, listClientOrderId=_CLIENT_ORDER_ID)
+
 
 REQUESTS: Final = (
     Request("GET /api/v3/ping", "ping", market.ping),
@@ -154,6 +188,22 @@ REQUESTS: Final = (
         newQty=AMOUNT._replace(is_required=True),
         newClientOrderId=_KNOWN_NAME,
     ),
+    _new_list("order/oco", "orderList.place", new_lists.OLD_OCO),
+    _new_list("orderList/oco", "orderList.place.oco", new_lists.OCO),
+    _new_list("orderList/oto", "orderList.place.oto", new_lists.OTO),
+    _new_list("orderList/otoco", "orderList.place.otoco", new_lists.OTOCO),
+    _new_list("orderList/opo", "orderList.place.opo", new_lists.OPO),
+    _new_list("orderList/opoco", "orderList.place.opoco", new_lists.OPOCO),
+    Request(
+        "DELETE /api/v3/orderList",
+        "orderList.cancel",
+        lists.cancel,
+        Role.TRADE,
+        symbol=REQUIRED,
+        orderListId=NUMBER,
+        listClientOrderId=_KNOWN_NAME,
+        newClientOrderId=_CLIENT_ORDER_ID,
+    ),
     Request("GET /api/v3/order", "order.status", order_reads.order, Role.READ, **_NAMED_ORDER),
     Request("GET /api/v3/openOrders", "openOrders.status", order_reads.open_orders, Role.READ, symbol=TEXT),
     Request("GET /api/v3/allOrders", "allOrders", order_reads.all_orders, Role.READ, **_PAGE, orderId=NUMBER),
@@ -191,11 +241,19 @@ REQUESTS: Final = (
     Request("GET /api/v3/account/commission", "account.commission", account.commission, Role.READ, symbol=REQUIRED),
     Request("GET /sapi/v1/asset/tradeFee", "", account.trade_fees, Role.READ, symbol=TEXT),
     Request("GET /api/v3/rateLimit/order", "account.rateLimits.orders", account.order_counts, Role.READ),
-    Request("GET /api/v3/openOrderList", "openOrderLists.status", order_reads.order_lists, Role.READ),
+    Request(
+        "GET /api/v3/orderList",
+        "orderList.status",
+        list_reads.order_list,
+        Role.READ,
+        orderListId=NUMBER,
+        origClientOrderId=_KNOWN_NAME,
+    ),
+    Request("GET /api/v3/openOrderList", "openOrderLists.status", list_reads.open_lists, Role.READ),
     Request(
         "GET /api/v3/allOrderList",
         "allOrderLists",
-        order_reads.order_lists,
+        list_reads.all_lists,
         Role.READ,
         fromId=NUMBER,
         startTime=START_TIME,

@@ -1,0 +1,80 @@
+"""The whole answers to new orders and cancels, made from what the exchange did. Plain orders need none of this."""
+
+from __future__ import annotations
+
+from raftbook.desk.list_pasts import best_known_lists
+from raftbook.desk.order_pasts import KnownOrder, best_known, entered_terms
+from raftbook.doors.binance.common import list_shapes, shapes
+from raftbook.doors.binance.common.calls import Call
+from raftbook.history.items import prevented_matches
+from raftbook.json_format import Json
+from raftbook.server.formats.slices import Items
+from raftbook.vocabulary.events import OrderEvent, OrderState, Trade
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import EventKind
+
+
+def reason_of_end(execution: Execution, order_id: int) -> str | None:
+    """Why the order was canceled, if it was."""
+    return next((event.reason for event in _cancels(execution) if event.order.order_id == order_id), None)
+
+
+def _cancels(execution: Execution) -> list[OrderEvent]:
+    return [one for one in execution.events if isinstance(one, OrderEvent) and one.kind is EventKind.ORDER_CANCELED]
+
+
+def known_after(execution: Execution, order: OrderState) -> KnownOrder:
+    """An order that the execution has accepted, with its past."""
+    known = KnownOrder(order, execution.timestamp, execution.timestamp, reason_of_end(execution, order.order_id))
+    for event in execution.events:
+        if isinstance(event, OrderEvent) and event.order.order_id == order.order_id:
+            known = known.after(event)
+    for match in prevented_matches(execution.events):
+        if order.order_id in (match.taker_order_id, match.maker_order_id):
+            known = known.after(match)
+    return known
+
+
+def placed_document(
+    call: Call, execution: Execution, known: KnownOrder, instrument: Instrument, *, has_fills: bool
+) -> Json:
+    order_id = known.order.order_id
+    fills = [
+        shapes.fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id)
+        for event in execution.events
+        if isinstance(event, Trade) and order_id in (event.maker_order_id, event.taker_order_id)
+    ]
+    document = shapes.placed_to_json(known, fills if has_fills else None, instrument)
+    matches = []
+    for match in prevented_matches(execution.events):
+        if match.taker_order_id == order_id:
+            maker = call.reads.state.exchange.order(match.maker_order_id)
+            price = match.price or (None if maker is None else maker.price)
+            matches.append(shapes.match_to_json(match, price, instrument))
+    return {**document, "preventedMatches": matches} if matches else document
+
+
+async def canceled_documents(call: Call, execution: Execution, name: str | None, instrument: Instrument) -> Items:
+    """One for each single order and each list that the execution has canceled. `name` is that of the cancel."""
+    reads, time = call.reads, execution.timestamp
+    groups: dict[int, list[OrderState]] = {}
+    for event in _cancels(execution):
+        groups.setdefault(event.order.list_id or event.order.order_id, []).append(event.order)
+    # If the terms of an order have changed, only the history knows whether self-trade prevention did that.
+    exchange, firsts = reads.state.exchange, [group[0] for group in groups.values()]
+    changed = [one for one in firsts if one.list_id is None and entered_terms(exchange, one.order_id) is not None]
+    pasts = {known.order.order_id: known for known in await best_known(reads, changed)}
+    lists = await best_known_lists(reads, call.known_signer.account, filter(None, (one.list_id for one in firsts)))
+    pasts |= {known.order.order_id: known for orders in lists.values() for known in orders}
+
+    def write(group: list[OrderState]) -> Json:
+        group = sorted(group, key=lambda order: order.order_id)
+        canceled = [pasts.get(order.order_id) or KnownOrder(order) for order in group]
+        reports = [shapes.canceled_to_json(known, name, time, instrument) for known in canceled]
+        if (list_id := group[0].list_id) is None:
+            return reports[0]
+        document = list_shapes.list_to_json(lists.get(list_id, canceled))
+        return {**document, "transactionTime": time // shapes.MILLISECOND_NS, "orderReports": reports}
+
+    return Items([*groups.values()], write)
