@@ -70,6 +70,7 @@ async def test_a_peg_takes_its_price_from_the_book(alice, service):
 async def test_what_does_not_go_together_is_refused_by_order_and_by_its_test(alice):
     limit = {"type": "LIMIT", "timeInForce": "GTC", "pegPriceType": "PRIMARY_PEG"}
     stop, offset = {"type": "STOP_LOSS", "stopPrice": "9"}, {"pegOffsetType": "PRICE_LEVEL", "pegOffsetValue": 1}
+    selling = {"type": "MARKET", "side": "SELL", "quantity": None}
     for terms, code, words in (
         ({"type": "TAKE_PROFIT"}, -1102, "'stopPrice'"),
         ({**stop, "trailingDelta": 0}, -1013, "TRAILING_DELTA"),
@@ -85,7 +86,8 @@ async def test_what_does_not_go_together_is_refused_by_order_and_by_its_test(ali
         ({**limit, "pegOffsetValue": 1}, -1128, "Combination"),
         ({**limit, **offset, "pegPriceType": None, "price": "9"}, -1102, "'pegPriceType'"),
         (limit, -2010, "too low for this pegged order"),
-        ({"type": "MARKET", "side": "SELL", "quantity": None, "quoteOrderQty": "1.001"}, -1111, "'quoteOrderQty'"),
+        ({**selling, "quoteOrderQty": "1.001"}, -1111, "'quoteOrderQty'"),
+        ({**selling, "quoteOrderQty": "10"}, -2010, "Order book liquidity"),
     ):
         for path in ("order", "order/test"):
             answer = refused(await alice.ask("POST", path, **{"symbol": "SPOT", "side": "BUY", "quantity": 1} | terms))

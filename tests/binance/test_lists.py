@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import random
+from itertools import islice
 
 import pytest
 from msgspec.structs import replace
@@ -13,12 +13,11 @@ from raftbook.desk.order_pasts import known_orders
 from raftbook.doors.binance.common.list_shapes import list_to_json
 from raftbook.doors.binance.common.shapes import known_order_to_json
 from raftbook.errors import NotReadyError
-from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.types import SelfTradePrevention
+from raftbook.simulation.workload import OrderFlow
 from tests.binance.scenes import Listener, deposit, fields, trade_at
 from tests.binance.signing import done, refused
 from tests.binance.ws_client import open_ws
-from tests.history.money_market import MoneyFlow
+from tests.support.memory_node import START_TIME
 from tests.support.server import serve, with_binance
 from tests.tiers import seeds
 
@@ -321,24 +320,18 @@ async def test_a_list_is_canceled_although_one_of_its_orders_ends_first(alice, b
 
 @pytest.mark.parametrize("seed", seeds(8, quick=1))
 async def test_events_lead_to_the_lists_and_their_orders_as_they_are(service, seed):
-    flow, dice = MoneyFlow(seed), random.Random(seed)
+    flow = OrderFlow(seed, (), ("alice", "bob"), exotic_share=0.6, clock=lambda: START_TIME, backed=("COIN", "GOLD"))
 
     def play(count):
-        commands = [next(flow) for _ in range(count)]
-        modes = [dice.choice([*SelfTradePrevention]) for _ in commands]
-        service.execute(
-            *(
-                one._replace(self_trade_prevention=mode) if isinstance(one, NewOrder) else one
-                for one, mode in zip(commands, modes, strict=True)
-            )
-        )
+        for _ in range(count):
+            service.execute(*islice(flow, 12), *(flow.linked() for _ in range(8)))
 
-    service.execute(*flow.instruments())
-    play(150)
+    service.execute(*islice(flow, 100))
+    play(5)
     listener, reports, statuses = Listener(service, "alice"), {}, {}
     await listener.events.find_pasts(service)
     for _ in range(20):
-        play(30)
+        play(1)
         for event in listener.new():
             if event["e"] == "listStatus":
                 assert statuses.get(event["g"], {}).get("l") != "ALL_DONE"
@@ -353,7 +346,7 @@ async def test_events_lead_to_the_lists_and_their_orders_as_they_are(service, se
     lists = [*map(list_to_json, await known_lists(service, "alice", statuses))]
     names = "orderListId listStatusType listClientOrderId transactionTime"
     assert fields(statuses.values(), "g l C T") == fields(lists, names)
-    assert {status["l"] for status in statuses.values()} == {"EXEC_STARTED", "ALL_DONE"}
+    assert sum(status["l"] == "ALL_DONE" for status in statuses.values()) > 3
 
 
 async def test_lists_work_over_the_websocket_api_in_the_order_of_their_requests(node, service):

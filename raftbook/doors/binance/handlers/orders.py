@@ -29,7 +29,6 @@ from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Rejection, Trade
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import Reason
 
 _Raw: Final = Raw
 
@@ -152,11 +151,9 @@ async def place(call: Call) -> Raw:
 
 
 async def test(call: Call) -> Json:
-    """Checks the order, except against the book and the balance. It enters nothing."""
+    """Checks the order, except for the balance and for whether it would run at once. It enters nothing."""
     instrument, exchange = call.instrument(), call.reads.state.exchange
-    command = new_order(call, exchange)
-    # The filters cannot be checked for a peg that finds no price.
-    check_order(exchange, command, (Reason.NO_LIQUIDITY, *OF_MATCHING) if command.peg is None else OF_MATCHING)
+    check_order(exchange, new_order(call, exchange), OF_MATCHING)
     if call.values["computeCommissionRates"]:
         return shapes.commissions_to_json(fees_of(call, instrument), "ForOrder")
     return {}
