@@ -544,9 +544,11 @@ class RaftbookClient:
         names = given(account=account, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
         period = times(from_time=from_time, to_time=to_time)
         cursor: str | None = None
+        read: ReadOptions = {}
         while True:
             parameters = {**names, **period, "sort": "oldest", "limit": str(HISTORY_PER_PAGE), "cursor": cursor}
-            answer = await self._read(f"/v1/{what}", {}, **parameters)
+            answer = await self._read(f"/v1/{what}", read, **parameters)
+            read = {"at_least": answer.log_index}  # A node that lags would end the history too early.
             yield documents_of(answer)
             cursor = answer.headers.get("Raftbook-Next-Cursor")
             if cursor is None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient, submitting
 from raftbook.config.cluster import ClusterConfig
-from raftbook.errors import NoQuorumError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.errors import NoQuorumError, NotReadyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.commands import AddNode
 from tests.client.commands import new, numbered
@@ -106,6 +106,26 @@ async def test_a_read_that_one_node_cannot_serve_is_served_by_another(lagging_an
 
     assert await client.orders(account="alice", consistency="linearizable") == []
     assert second.state.index > 1
+
+
+async def test_a_history_goes_on_only_at_a_node_that_has_come_as_far(lagging_and_ready, monkeypatch):
+    monkeypatch.setattr("raftbook.client.client.HISTORY_PER_PAGE", 1)
+    client, first, second = lagging_and_ready
+    await client.submit_many([new("s", side="sell", account="bob", quantity="9"), new("a1", quantity="1")])
+    first.disconnect("n1")
+    lagging = client.url
+    client._nodes.move_on(lagging)
+    await client.submit(new("a2", quantity="1"))
+
+    async def is_behind(index, *, timeout_s):
+        raise NotReadyError(f"{index} was not applied in {timeout_s} s")
+
+    monkeypatch.setattr(first, "wait_applied", is_behind)
+    trade_ids = []
+    async for page in client.history("trades"):
+        trade_ids += [trade["trade_id"] for trade in page]
+        client._nodes.stay_with(lagging)
+    assert (trade_ids, first.state.index < second.state.index) == ([1, 2], True)
 
 
 async def test_where_all_refuse_the_reason_is_told(lagging_and_ready):

@@ -36,6 +36,7 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         return
     if "at_least" in query:
         query.pop("consistency", None)
+    if query.keys() & {"at_least", "cursor"}:
         query.setdefault("wait_s", LONGEST_WAIT_S)
     if case.path == "/v1/orders" and query.keys() & {"sort", "cursor", "from_time", "to_time"}:
         query["status"] = "closed"

@@ -79,7 +79,7 @@ async def answer_from_history(
 ) -> Answer:
     """What meets the conditions, `symbol` and `order_id`, on the page that the parameters PAGE name."""
     question = _question(query, what, **conditions)
-    log_index = await settle_read(desk, query)
+    log_index = await _settle_page(desk, query, question)
     page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
     return Answer(Items(page.answers, write), log_index, headers=_headers_of(page))
 
@@ -97,6 +97,11 @@ def _question(query: Query, what: _What, **conditions: Any) -> Find:
         newest_first=query["sort"] == "newest" and order_id is None,
         **conditions,
     )
+
+
+async def _settle_page(desk: NodeDesk, query: Query, page: Find) -> int:
+    """As `settle_read`. A cursor may come from a node that is ahead, and the page must not skip what lies between."""
+    return await settle_read(desk, query, least_index=0 if page.cursor is None else page.cursor[0])
 
 
 def _headers_of(page: Page | Lines) -> dict[str, str]:
@@ -206,10 +211,11 @@ class HistoryHandlers(Handlers):
         accounts = caller_of(request.scope).accounts_for(query["account"])
         if accounts is None or len(accounts) != 1:
             malformed("account", "missing; a ledger is that of one account, so name it")
-        log_index = await settle_read(self._desk, query)
+        paging = _question(query, "transfers")
+        log_index = await _settle_page(self._desk, query, paging)
         exchange, account, asset = self._reads.state.exchange, accounts[0], query["asset"]
         holdings = Holdings(log_index, exchange.balances(account, asset), exchange.instruments, exchange.assets)
-        question = FindLedger(account, asset, holdings, _question(query, "transfers"))
+        question = FindLedger(account, asset, holdings, paging)
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
         return Answer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
 

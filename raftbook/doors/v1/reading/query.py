@@ -239,8 +239,8 @@ class Query:
         return submission_wait_s(self.values, is_given="wait_s" in self)
 
 
-async def settle_read(desk: NodeDesk, query: Query) -> int:
-    """Waits until the node's state is as recent as the request demands. Returns its log index.
+async def settle_read(desk: NodeDesk, query: Query, *, least_index: int = 0) -> int:
+    """Waits until the node's state is as recent as the request demands, and has `least_index`. Returns its log index.
 
     The index is valid for what the caller reads before its next await. If the state does not have the `symbol` or
     `asset` of the request, this raises a 404 problem.
@@ -248,7 +248,8 @@ async def settle_read(desk: NodeDesk, query: Query) -> int:
     at_least, wait_s = query["at_least"], query["wait_s"]
     if at_least is not None and "consistency" in query:
         malformed("at_least", "cannot be combined with consistency; leave one of them out")
-    await desk.catch_up(at_least, is_linearizable=query["consistency"] == "linearizable", wait_s=wait_s)
+    is_linearizable = query["consistency"] == "linearizable"
+    await desk.catch_up(max(at_least or 0, least_index), is_linearizable=is_linearizable, wait_s=wait_s)
     state = desk.reads.state
     exchange = state.exchange
     if (symbol := query.values.get("symbol")) is not None:

@@ -114,7 +114,7 @@ class ShardHandlers:
     async def _read(self, shard: str, request: Request, query: Query, **changes: str | None) -> Answer:
         """A node's answer to the same request, with `changes` in its query. None leaves a parameter out."""
         # How long the node may wait for its own state, or for its history.
-        waits = any(name in query for name in ("at_least", "consistency", "wait_s"))
+        waits = any(name in query for name in ("at_least", "consistency", "cursor", "wait_s"))
         wait_s = query["wait_s"] if waits else 0.0
         asked = {**request.query_params, "shard": None, **changes}
         parameters = {name: value for name, value in asked.items() if value is not None}

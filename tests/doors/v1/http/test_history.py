@@ -55,6 +55,16 @@ async def test_pages_have_everything_once_and_in_both_directions(http):
     assert [trade["trade_id"] for trade in before] == [5, 4, 3, 2, 1]
 
 
+async def test_a_node_that_has_not_come_to_a_cursor_gives_no_page(http, service):
+    """The cursor is from a node that is ahead. A page would lack what lies between."""
+    await trade(http, 1)
+    for path in ("/v1/fills?", "/v1/trades?", "/v1/transfers?", "/v1/orders?status=closed&", "/v1/ledger?account=bob&"):
+        for more in ("sort=newest", "sort=oldest&at_least=1"):
+            response = await http.get(f"{path}{more}&cursor={service.state.index + 1}-1&wait_s=0")
+            assert (response.status_code, response.json()["code"]) == (503, "not_caught_up"), path
+    assert len(await pages(http, "/v1/fills", cursor=f"{service.state.index}-1")) == 1
+
+
 async def test_the_fills_of_an_order_come_as_they_happened(http):
     await http.post("/v1/orders", json=sell("large", price="10.00", quantity="3"))
     for number in range(3):
