@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
 from raftbook.client.arguments import CommandLike, as_document, check_commands, named_order_ids
-from raftbook.client.submitting import is_definite
+from raftbook.client.submitting import advice_for, is_definite
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
@@ -154,7 +154,7 @@ class Pipeline:
         first = self._unanswered[0].first_position
         return OutcomeUnknownError(
             f"{len(commands)} command(s) were sent but not answered, from command {first + 1} of the input on "
-            f"({error}); submit them again with the same client order ids, and each is executed once",
+            f"({error}); {advice_for(commands)}",
             range(first, first + len(commands)),
             named_order_ids(commands),
         )

@@ -85,7 +85,7 @@ class Submitting:
                 self._nodes.move_on(url)
                 raise OutcomeUnknownError(
                     f"the answer to {len(documents)} command(s) was lost ({error}), so they may or may not have been "
-                    "executed; submit orders again with the same client order ids, and each is executed once",
+                    f"executed; {advice_for(documents)}",
                     positions=range(len(documents)),
                     client_order_ids=named_order_ids(documents),
                 ) from error
@@ -238,6 +238,16 @@ def may_be_repeated(document: Mapping[str, object]) -> bool:
     return missing_id(document) is None and document.get("op") in _MAY_BE_REPEATED
 
 
+def advice_for(commands: Sequence[Mapping[str, object]]) -> str:
+    """What to do with commands whose outcome is unknown."""
+    if not all(map(may_be_repeated, commands)):
+        return "check what they have changed before you submit them again"
+    advice = "submit them again with the same client order ids and references, and each is executed once"
+    if lists := [command["client_list_id"] for command in commands if "client_list_id" in command]:
+        advice += f"; a list needs the same client_list_id, here {lists[0]}{' and more' if lists[1:] else ''}"
+    return advice
+
+
 def is_definite(report: Report) -> bool:
     return report["status"] != "pending"
 
@@ -319,15 +329,9 @@ class Delivery:
         commands = [self.documents[position] for position in undecided]
         latest = max((end for command in commands if isinstance(end := command.get("not_after"), int)), default=None)
         until = "" if latest is None else f" They may still be executed until log time has passed {latest} (ns)."
-        if all(may_be_repeated(command) for command in commands):
-            advice = "submit them again with the same client order ids and references, and each is executed once"
-            if lists := [command["client_list_id"] for command in commands if "client_list_id" in command]:
-                advice += f"; a list needs the same client_list_id, here {lists[0]}{' and more' if lists[1:] else ''}"
-        else:
-            advice = "check what they have changed before you submit them again"
         return OutcomeUnknownError(
             f"{len(undecided)} of {len(self.documents)} command(s) have no definite answer ({cause}), so they may "
-            f"or may not have been executed; {advice}.{until}",
+            f"or may not have been executed; {advice_for(commands)}.{until}",
             positions=undecided,
             client_order_ids=named_order_ids(commands),
             reports=[self._reports[position] or self._pending.get(position) for position in range(len(self.documents))],

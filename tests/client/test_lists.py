@@ -7,8 +7,9 @@ from datetime import UTC, datetime
 import pytest
 
 from raftbook.client.arguments import as_document
-from raftbook.client.submitting import Delivery, may_be_repeated
+from raftbook.client.submitting import Delivery, Submitting, may_be_repeated
 from raftbook.client.transport.binary import order_bytes
+from raftbook.client.transport.http import LostAnswerError
 from raftbook.errors import OutcomeUnknownError
 from tests.support.sample_orders import bracket
 
@@ -44,3 +45,18 @@ def test_its_document_is_complete_and_does_not_follow_the_orders_of_the_caller()
     with pytest.raises(OutcomeUnknownError, match=f"the same client_list_id, here {name}") as raised:
         raise Delivery([document]).outcome_unknown("lost")
     assert list(raised.value.client_order_ids) == [f"{name}-1", f"{name}-2", f"{name}-3"]
+
+
+async def test_after_a_lost_answer_every_way_to_submit_says_what_is_safe(client, monkeypatch):
+    async def lose(*_, **__):
+        raise LostAnswerError("it broke")
+
+    monkeypatch.setattr(Submitting, "_post", lose)
+    for command, advice in (
+        ({"op": "new_list", **bracket(None)}, "the same client_list_id, here cl-"),
+        ({"op": "cancel_all"}, "check what they have changed"),
+    ):
+        with pytest.raises(OutcomeUnknownError, match=advice):
+            await client.submit_once([command])
+        with pytest.raises(OutcomeUnknownError, match=rf"of the input on \(.*\); .*{advice}[^)]*$"):
+            await anext(client.pipeline([command]))
