@@ -74,13 +74,19 @@ class Table:
             else:
                 if fields["op"] == "new":
                     self._warn_of_order(row, str(fields.get("account", "")))
-                    fields.pop("order_id", None)  # The exchange gives each order a number of its own,
-                    if fields.get("time_in_force") == "day" and self._is_list_of_orders:
-                        fields.pop("expire_time", None)  # a day order its expiry,
-                    if fields.get("order_type") == "stop" and self._is_list_of_orders:
-                        fields.pop("price", None)  # and a stop that buys its price.
+                    fields.pop("order_id", None)  # The exchange gives each order a number of its own.
+                    if self._is_list_of_orders:
+                        self._drop_results(row, fields)
                 yield command_line(row.number, fields, self._defaults)
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
+
+    def _drop_results(self, row: Row, fields: dict[str, object]) -> None:
+        """`raftbook orders -o csv` also shows values that the exchange has worked out. They cannot be entered."""
+        if fields.get("time_in_force") == "day":
+            fields.pop("expire_time", None)
+        if fields.get("order_type") == "stop" and fields.get("side") == "buy" and fields.pop("price", None):
+            sentence = "the price is left out, since the exchange sets that of a stop that buys"
+            self._warn(row, "stop", f"{sentence}; to set it yourself, use the type stop_limit")
 
     def _places(self, *plain_names: str) -> list[int]:
         return [place for place, name in enumerate(self._names) if plain_name(name) in plain_names]

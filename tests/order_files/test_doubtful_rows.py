@@ -85,3 +85,14 @@ def test_a_record_of_the_past_gets_no_advice_that_would_make_orders_of_it(names,
     with pytest.raises(InvalidCommandError, match="a record of trades or of past orders") as refusal:
         doubts(names, row)
     assert "delete" not in str(refusal.value)
+
+
+def test_the_price_of_a_stop_in_an_export_is_never_dropped_without_a_word():
+    names = "symbol,side,order_type,quantity,stop_price,price,filled_quantity,leaves_quantity,visible_quantity,notional"
+    reader = OrderFileReader()
+    text = f"{names},status\nACME,buy,stop,1,100,105\nACME,sell,stop,1,100,95\nACME,buy,stop,1,100,\n"
+    lines = reader.feed(text.encode()) + reader.finish()
+    assert [b'"price"' in line.text for line in lines] == [False, True, False]
+    assert [note.partition(";")[0] for note in reader.notes] == [
+        "line 2: warning: the price is left out, since the exchange sets that of a stop that buys"
+    ]
