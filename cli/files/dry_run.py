@@ -41,10 +41,7 @@ from raftbook.order_files.streams import command_of
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Trade
-from raftbook.vocabulary.types import (
-    Number,
-    OrderStatus,
-)
+from raftbook.vocabulary.types import Number, OrderStatus
 
 if TYPE_CHECKING:
     from raftbook.order_files import Line

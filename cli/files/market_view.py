@@ -12,9 +12,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.listing import Fees
 from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of
 from raftbook.engine.trading.triggers import await_trigger
-from raftbook.json_format import (
-    command_from_fields,
-)
+from raftbook.json_format import command_from_fields
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import NO_QUANTITY, TAIL, Command, NewList, SetStatus
 from raftbook.vocabulary.fields import Amount, Word

@@ -105,6 +105,9 @@ def test_exports_add_up_to_the_balance_also_for_the_fee_account(url, tmp_path):
         )
         assert total == Decimal(balances[account])
         assert all(fill["fee_asset"] == "USD" for fill in fills)
+    export("transfers", "venue", str(tmp_path / "transfers.jsonl"))
+    rows = map(json.loads, (tmp_path / "transfers.jsonl").read_text().splitlines())
+    assert [row["account"] for row in rows] == [None, "venue", "venue", "venue", "bob"]
     export("ledger", "venue", str(tmp_path / "ledger.parquet"))
     assert parquet.read_table(tmp_path / "ledger.parquet")["balance"].to_pylist()[:2] == [1.0, 0.75]
 

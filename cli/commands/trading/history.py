@@ -185,9 +185,8 @@ def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
             "asset": line["asset"],
             "amount": line["amount"].removeprefix("-"),
             "reference": line.get("reference") or f"trade-{line['trade_id']}",
-            "to_account": payee,
         }
-        yield {name: value for name, value in row.items() if value is not None}
+        yield row if payee is None else {**row, "to_account": payee}
 
 
 def _tell_empty_period(from_time: int | None, to_time: int | None) -> None:
