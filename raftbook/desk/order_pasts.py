@@ -7,7 +7,6 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from raftbook.desk.order_search import LIVE
 from raftbook.desk.reads import Reads
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.order import Order, Terms
@@ -33,7 +32,7 @@ from raftbook.history.questions import (
 )
 from raftbook.vocabulary.event_bytes import decode_order, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderState
-from raftbook.vocabulary.types import EventKind, ListType, OrderStatus, Reason, row_of
+from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, ListType, OrderStatus, Reason, row_of
 
 _T = TypeVar("_T")
 
@@ -108,14 +107,14 @@ async def known_orders(reads: Reads, orders: Sequence[OrderState]) -> list[Known
     """Orders of one account, as the exchange has them now, with their past. Raises NotReadyError."""
     index = reads.state.index
     known = {one.order_id: KnownOrder(one) for one in orders}
-    if live := [one for one in orders if one.status in LIVE]:
+    if live := [one for one in orders if one.status in LIVE_STATUSES]:
         question = FindAcceptances(tuple(one.order_id for one in live))
         accepted = await reads.history.ask(question, Acceptances, timeout_s=TIMEOUT_S)
         known |= {one.order_id: KnownOrder(one, time, time) for one, time in zip(live, accepted.times, strict=True)}
     if traded_ids := tuple(one.order_id for one in live if one.filled_quantity):
         for answer in await _answers(reads, FindLastTrades(traded_ids)):
             known[answer.note] = known[answer.note]._replace(changed_at=place_of(answer.item).timestamp)
-    if ended_ids := tuple(one.order_id for one in orders if one.status not in LIVE):
+    if ended_ids := tuple(one.order_id for one in orders if one.status not in LIVE_STATUSES):
         ends = map(_ended, await _answers(reads, FindEnds(orders[0].account, ended_ids)))
         known |= {one.order.order_id: one for one in ends}
     return await _with_changes(reads, [*known.values()], index)

@@ -23,7 +23,6 @@ SLICE_ORDERS: Final = 20_000
 """How many orders the search looks at in one turn of the loop. It takes 1 to 3 ms."""
 CLOSED_COST: Final = 8
 """How many open orders could be looked at in the time for one closed order, which has to be decoded."""
-LIVE: Final = LIVE_STATUSES
 
 
 class Conditions(NamedTuple):

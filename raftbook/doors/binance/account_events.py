@@ -13,7 +13,6 @@ import msgspec
 
 from raftbook.desk.list_pasts import best_known_lists, remembered_orders
 from raftbook.desk.order_pasts import KnownOrder, best_known
-from raftbook.desk.order_search import LIVE
 from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import is_listed
@@ -26,7 +25,7 @@ from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
 from raftbook.vocabulary.events import AccountEvent, Event, OrderEvent, OrderState, Trade, TransferEvent
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import EventKind, Number, OrderStatus, Reason, TransferType
+from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, Number, OrderStatus, Reason, TransferType
 
 _LETTERS: Final = {
     "strategyId": "j",
@@ -195,7 +194,7 @@ class AccountEvents:
         return self._keep(known._replace(order=order))
 
     def _keep(self, known: KnownOrder) -> KnownOrder:
-        if known.order.status in LIVE:
+        if known.order.status in LIVE_STATUSES:
             self._orders[known.order.order_id] = known
         else:
             del self._orders[known.order.order_id]

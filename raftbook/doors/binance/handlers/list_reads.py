@@ -7,7 +7,6 @@ from collections.abc import Iterable
 
 from raftbook.desk.list_pasts import best_known_lists, find_lists, known_lists, lists_ended
 from raftbook.desk.order_pasts import KnownOrder
-from raftbook.desk.order_search import LIVE
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.doors.binance.common.errors import BAD_COMBINATION, MALFORMED, UNAVAILABLE, UNKNOWN_ORDER, BinanceError
 from raftbook.doors.binance.common.list_shapes import is_done, list_to_json, status_time
@@ -16,7 +15,7 @@ from raftbook.history.questions import Find
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.events import OrderState
-from raftbook.vocabulary.types import OrderStatus
+from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus
 
 
 def live_list(call: Call, list_id: int | None, name: str | None, symbol: str | None = None) -> list[OrderState]:
@@ -83,7 +82,9 @@ async def _by_time(call: Call, times: range, limit: int, *, newest_first: bool) 
 
 
 async def _live_ids(call: Call) -> list[int]:
-    return sorted({order.list_id for order in await account_orders(call, None, LIVE) if order.list_id is not None})
+    return sorted(
+        {order.list_id for order in await account_orders(call, None, LIVE_STATUSES) if order.list_id is not None}
+    )
 
 
 def _listed(call: Call, lists: Iterable[list[KnownOrder]]) -> list[list[KnownOrder]]:

@@ -9,7 +9,6 @@ from msgspec import Raw
 
 from raftbook.desk.list_pasts import best_known_lists, remembered_orders
 from raftbook.desk.order_pasts import KnownOrder, entered_terms
-from raftbook.desk.order_search import LIVE
 from raftbook.doors.binance.common import list_shapes, shapes
 from raftbook.doors.binance.common.calls import Call
 from raftbook.doors.binance.common.errors import (
@@ -48,7 +47,7 @@ from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import MAX_INTEGER, Number, OrderStatus, Reason
+from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, Number, OrderStatus, Reason
 
 RESTRICTIONS: Final = {"ONLY_NEW": "NEW", "ONLY_PARTIALLY_FILLED": "PARTIALLY_FILLED"}
 """The status that an order must have, by the value of `cancelRestrictions`."""
@@ -68,7 +67,7 @@ async def _cancel(cancellation: Cancellation) -> Execution:
     if status is not None:
         await catch_up(call)
         order = named_order(call, command.order_id, command.client_order_id)
-        if order is None or order.status not in LIVE:
+        if order is None or order.status not in LIVE_STATUSES:
             raise BinanceError(NOT_CANCELED)
         if shapes.order_status(KnownOrder(order)) != status:
             raise BinanceError(RESTRICTED)
@@ -141,11 +140,11 @@ async def cancel_replace(call: Call) -> Json:
 
 def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None) -> None:
     """Raises if the old order would be canceled in vain, since `namesake` keeps the new order's client order id."""
-    if namesake is None or old is None or old.status not in LIVE:
+    if namesake is None or old is None or old.status not in LIVE_STATUSES:
         return
     is_copy = call.values["newClientOrderId"] is None  # The id is made from the signature.
     ends_too = (namesake.list_id or namesake.order_id) == (old.list_id or old.order_id)
-    if is_copy or (namesake.status in LIVE and not ends_too):
+    if is_copy or (namesake.status in LIVE_STATUSES and not ends_too):
         raise BinanceError(DUPLICATE)
     if call.reads.state.exchange.feature_level < LEVEL:
         raise BinanceError(needs_level("Using a client order id again", LEVEL))

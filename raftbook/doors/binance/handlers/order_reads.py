@@ -16,7 +16,7 @@ from raftbook.desk.order_pasts import (
     entered_terms,
     known_orders,
 )
-from raftbook.desk.order_search import LIVE, Conditions, find_orders, known_count
+from raftbook.desk.order_search import Conditions, find_orders, known_count
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.doors.binance.common.errors import (
@@ -34,7 +34,7 @@ from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.events import OrderEvent, OrderState
-from raftbook.vocabulary.types import MAX_INTEGER, EventKind, OrderStatus
+from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, EventKind, OrderStatus
 
 _AT_ONCE: Final = 1_000
 """A search by time asks the history about so many orders at a time."""
@@ -96,7 +96,7 @@ async def _forgotten_order(call: Call, order_id: int, client_order_id: str | Non
 async def open_orders(call: Call) -> Items:
     instruments = call.reads.state.exchange.instruments
     symbol = None if call.values["symbol"] is None else call.instrument().symbol
-    found = [one for one in await account_orders(call, symbol, LIVE) if is_listed(instruments[one.symbol])]
+    found = [one for one in await account_orders(call, symbol, LIVE_STATUSES) if is_listed(instruments[one.symbol])]
     return _written(call, await best_known(call.reads, found))
 
 
@@ -134,7 +134,7 @@ async def _changed_in(call: Call, orders: Sequence[OrderState], times: range, li
 
 async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_first: bool) -> list[KnownOrder]:
     """The orders that changed first, or last. So a client that goes on from there misses none."""
-    live = await _changed_in(call, await account_orders(call, symbol, LIVE), times, sys.maxsize)
+    live = await _changed_in(call, await account_orders(call, symbol, LIVE_STATUSES), times, sys.maxsize)
     accounts = (call.known_signer.account,)
     question = Find(
         "orders", limit, accounts, symbol, from_time=times.start, to_time=times.stop, newest_first=newest_first
