@@ -23,6 +23,7 @@ from raftbook.doors.binance.common.errors import (
     BinanceError,
     Fault,
 )
+from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.engine.exchange import Exchange
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.vocabulary.commands import Command
@@ -35,7 +36,6 @@ _T = TypeVar("_T")
 TIMEOUT_S: Final = 5.0
 """For the answer of the history."""
 
-_MILLISECOND_NS: Final = 1_000_000
 _MOST_MILLISECONDS: Final = 10**14
 """A larger time is in microseconds."""
 _LATEST: Final = MAX_INTEGER // 2
@@ -115,6 +115,11 @@ class Call:
         """Of a request that needs a key."""
         assert self.signer is not None, "the request is declared without a role"
         return self.signer
+
+    def times(self) -> tuple[int, int]:
+        """The first time of `startTime`, and the first one after `endTime`. In ns."""
+        from_time, to_time = self.values.get("startTime"), self.values.get("endTime")
+        return from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
 
     def instrument(self) -> Instrument:
         """That of the parameter `symbol`."""
@@ -215,19 +220,19 @@ def whole_number(text: str) -> int:
 def read_time(text: str) -> int:
     """In ns. Clients send milliseconds or microseconds."""
     time = whole_number(text)
-    return min(time * (_MILLISECOND_NS if time < _MOST_MILLISECONDS else 1_000), _LATEST)
+    return min(time * (MILLISECOND_NS if time < _MOST_MILLISECONDS else 1_000), _LATEST)
 
 
 def _first_time(text: str) -> int:
     """Answers show whole milliseconds, so a range of time has whole milliseconds too."""
     time = read_time(text)
-    return time + -time % _MILLISECOND_NS
+    return time + -time % MILLISECOND_NS
 
 
 def _last_time(text: str) -> int:
     """The beginning of the last millisecond of a range."""
     time = read_time(text)
-    return time - time % _MILLISECOND_NS
+    return time - time % MILLISECOND_NS
 
 
 @lru_cache(maxsize=4096)

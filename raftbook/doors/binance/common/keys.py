@@ -79,7 +79,7 @@ class Signatures:
     def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role, now: int) -> Signer:
         """As `signer`, for a request without signature on a connection that has logged on with this key."""
         record = self._find(key, role)
-        order_id = secrets.token_urlsafe(16) if _has_unnamed_order(given) else ""
+        order_id = random_id() if _has_unnamed_order(given) else ""
         return _signed_in(caller, record, key, self._take_times(given, now), order_id)
 
     def _find(self, key: str, role: Role) -> KeyRecord | None:
@@ -133,6 +133,10 @@ class Signatures:
         if not verify_bytes(record.public_key, raw, signed):
             raise BinanceError(WRONG_SIGNATURE)
         return raw
+
+
+def random_id() -> str:
+    return secrets.token_urlsafe(16)
 
 
 def id_made_of(data: bytes) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from raftbook.desk.order_pasts import KnownOrder, is_exit
@@ -12,7 +12,7 @@ from raftbook.history.items import PreventedMatch
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
 from raftbook.vocabulary.codes import CANCELED, FILLED, INACTIVE, OPEN, UNTRIGGERED
-from raftbook.vocabulary.events import OrderEvent, OrderState, Trade
+from raftbook.vocabulary.events import Event, OrderEvent, OrderState, Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
     FEE_DECIMALS,
@@ -309,6 +309,15 @@ def listed_match_to_json(match: PreventedMatch, price: int | None, instrument: I
         "selfTradePreventionMode": PREVENTIONS[match.mode],
         "transactTime": match.timestamp // MILLISECOND_NS,
     }
+
+
+def fills_to_json(events: Iterable[Event], order_id: int, instrument: Instrument) -> list[Json]:
+    """The trades of one order among these events."""
+    return [
+        fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id)
+        for event in events
+        if isinstance(event, Trade) and order_id in (event.maker_order_id, event.taker_order_id)
+    ]
 
 
 def fill_to_json(trade: Trade, instrument: Instrument, *, is_maker: bool) -> Json:

@@ -9,7 +9,7 @@ from raftbook.doors.binance.common.calls import Call
 from raftbook.history.items import prevented_matches
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
-from raftbook.vocabulary.events import OrderEvent, OrderState, Trade
+from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind
@@ -40,12 +40,8 @@ def placed_document(
     call: Call, execution: Execution, known: KnownOrder, instrument: Instrument, *, has_fills: bool
 ) -> Json:
     order_id = known.order.order_id
-    fills = [
-        shapes.fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id)
-        for event in execution.events
-        if isinstance(event, Trade) and order_id in (event.maker_order_id, event.taker_order_id)
-    ]
-    document = shapes.placed_to_json(known, fills if has_fills else None, instrument)
+    fills = shapes.fills_to_json(execution.events, order_id, instrument) if has_fills else None
+    document = shapes.placed_to_json(known, fills, instrument)
     matches = []
     for match in prevented_matches(execution.events):
         if match.taker_order_id == order_id:

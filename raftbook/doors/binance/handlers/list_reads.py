@@ -10,7 +10,7 @@ from raftbook.desk.order_pasts import KnownOrder
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.doors.binance.common.errors import BAD_COMBINATION, MALFORMED, UNAVAILABLE, UNKNOWN_ORDER, BinanceError
 from raftbook.doors.binance.common.list_shapes import is_done, list_to_json, status_time
-from raftbook.doors.binance.handlers.order_reads import account_orders, times_of
+from raftbook.doors.binance.handlers.order_reads import account_orders
 from raftbook.history.questions import Find
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
@@ -65,7 +65,7 @@ async def all_lists(call: Call) -> Items:
     else:
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                found = await _by_time(call, times_of(call), limit, newest_first=values["startTime"] is None)
+                found = await _by_time(call, range(*call.times()), limit, newest_first=values["startTime"] is None)
         except TimeoutError:
             raise BinanceError(UNAVAILABLE) from None
     return Items(sorted(_listed(call, found), key=lambda orders: orders[0].order.order_id), list_to_json)

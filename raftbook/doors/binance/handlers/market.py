@@ -7,7 +7,7 @@ from typing import Final, Literal
 
 from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common import market_shapes
-from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, Parameter, is_listed, no_such_symbol
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed, matching, no_such_symbol
 from raftbook.doors.binance.common.errors import (
     BAD_COMBINATION,
     INVALID_STATUS,
@@ -32,19 +32,15 @@ from raftbook.market_data.aggregates import Aggregate, aggregates_of
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_INTEGER
 
 Write = Callable[[Instrument], Json]
 """Makes what an answer says of one instrument."""
 
 
-def _read_status(text: str) -> str:
-    if text != "END_OF_DAY" and text not in market_shapes.STATUSES.values():  # No instrument here has the first.
-        raise BinanceError(INVALID_STATUS)
-    return text
-
-
-SYMBOL_STATUS: Final = Parameter(_read_status)
+SYMBOL_STATUS: Final = matching("|".join([*market_shapes.STATUSES.values(), "END_OF_DAY"]))._replace(
+    fault=INVALID_STATUS
+)
+"""No instrument here has the last one."""
 
 
 async def ping(_: Call) -> Json:
@@ -221,8 +217,7 @@ async def aggregate_trades(call: Call) -> Items:
     is_latest = from_id is None and from_time is None
     found = _recent_aggregates(call.reads, instrument.symbol, limit) if is_latest and to_time is None else None
     if found is None:
-        before = MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
-        question = FindAggregates(instrument.symbol, limit, from_id or 0, from_time or 0, before, is_latest)
+        question = FindAggregates(instrument.symbol, limit, from_id or 0, *call.times(), is_latest)
         found = (await call.reads.history.ask(question, Aggregates, timeout_s=TIMEOUT_S)).aggregates
     return Items(found, lambda aggregate: market_shapes.aggregate_to_json(aggregate, instrument))
 
@@ -238,9 +233,9 @@ async def find_trades(
     call: Call, what: Literal["trades", "fills"], accounts: tuple[str, ...] | None = None
 ) -> list[Answer]:
     """Oldest first: from an id or a time on or of an order, or else the latest."""
-    names = ("orderId", "fromId", "startTime", "endTime")
-    order_id, from_id, from_time, to_time = (call.values.get(name) for name in names)
-    newest_first = order_id is None and from_id is None and from_time is None
+    order_id, from_id = call.values.get("orderId"), call.values.get("fromId")
+    newest_first = order_id is None and from_id is None and call.values.get("startTime") is None
+    from_time, to_time = call.times()
     question = Find(
         what,
         call.values["limit"],
@@ -248,8 +243,8 @@ async def find_trades(
         symbol=call.values["symbol"],
         order_id=order_id,
         from_trade_id=from_id or 0,
-        from_time=from_time or 0,
-        to_time=MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS,
+        from_time=from_time,
+        to_time=to_time,
         newest_first=newest_first,
     )
     found = (await call.reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers

@@ -21,7 +21,7 @@ from raftbook.doors.binance.common.errors import (
     BinanceError,
     Fault,
 )
-from raftbook.doors.binance.common.keys import id_made_of
+from raftbook.doors.binance.common.keys import id_made_of, random_id
 from raftbook.doors.binance.handlers.new_orders import (
     KINDS,
     LEVEL,
@@ -29,7 +29,6 @@ from raftbook.doors.binance.handlers.new_orders import (
     check_terms,
     generation_of,
     order_from,
-    random_id,
 )
 from raftbook.vocabulary.commands import NewList, NewOrder
 from raftbook.vocabulary.types import IfReached, ListType, OrderType, Side

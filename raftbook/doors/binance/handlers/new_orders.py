@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -20,6 +19,7 @@ from raftbook.doors.binance.common.errors import (
     fault_of_refusal,
     needs_level,
 )
+from raftbook.doors.binance.common.keys import random_id
 from raftbook.doors.binance.common.labels import Echo, label_of
 from raftbook.doors.binance.common.shapes import PROFIT_TRIGGERS, TRAILING_DELTAS
 from raftbook.engine.exchange import Exchange
@@ -60,7 +60,7 @@ _INSTEAD: Final = {"quantity": "quoteOrderQty", "price": "pegPriceType", "stopPr
 """An order needs no such parameter if it has the other one."""
 
 LEVEL: Final = 4
-"""From this feature level on, there are lists, and an order can have the fields after `spend`."""
+"""From this feature level on, there are lists and the fields after `spend`, and the history keeps changes of orders."""
 OF_MATCHING: Final = (Reason.POST_ONLY_WOULD_TRADE, Reason.WOULD_TRIGGER, Reason.INSUFFICIENT_FUNDS)
 """Binance finds these refusals only in its matching engine."""
 _MICROSECOND_NS: Final = 1_000
@@ -167,10 +167,6 @@ def _made_strict(call: Call, command: NewOrder) -> NewOrder:
     if call.values["newClientOrderId"] is None:
         return command._replace(client_order_id=random_id())
     return command._replace(generation=generation_of(call))
-
-
-def random_id() -> str:
-    return secrets.token_urlsafe(16)
 
 
 def generation_of(call: Call) -> int:

@@ -25,10 +25,9 @@ from raftbook.doors.binance.common.errors import (
     UNAVAILABLE,
     BinanceError,
     fault_of,
-    needs_level,
 )
 from raftbook.doors.binance.handlers.answers import canceled_documents, reason_of_end
-from raftbook.doors.binance.handlers.new_orders import LEVEL, OF_MATCHING, check_order, new_order
+from raftbook.doors.binance.handlers.new_orders import LEVEL, OF_MATCHING, below_level, check_order, new_order
 from raftbook.doors.binance.handlers.order_reads import catch_up, find_order, named_order
 from raftbook.doors.binance.handlers.orders import (
     Cancellation,
@@ -147,7 +146,7 @@ def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None)
     if is_copy or (namesake.status in LIVE_STATUSES and not ends_too):
         raise BinanceError(DUPLICATE)
     if call.reads.state.exchange.feature_level < LEVEL:
-        raise BinanceError(needs_level("Using a client order id again", LEVEL))
+        raise below_level(call, "Using a client order id again")
 
 
 def _succeeding(command: NewOrder, namesake: OrderState) -> NewOrder:

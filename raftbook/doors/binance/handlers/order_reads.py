@@ -25,16 +25,15 @@ from raftbook.doors.binance.common.errors import (
     MALFORMED,
     UNKNOWN_ORDER,
     BinanceError,
-    needs_level,
 )
-from raftbook.doors.binance.common.shapes import MILLISECOND_NS
-from raftbook.history.items import CHANGES_LEVEL, PreventedMatch
+from raftbook.doors.binance.handlers.new_orders import LEVEL, below_level
+from raftbook.history.items import PreventedMatch
 from raftbook.history.questions import Find, FindEnds
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.events import OrderEvent, OrderState
-from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, EventKind, OrderStatus
+from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus
 
 _AT_ONCE: Final = 1_000
 """A search by time asks the history about so many orders at a time."""
@@ -104,7 +103,7 @@ async def all_orders(call: Call) -> Items:
     """By rising id: from `orderId` or `startTime` on, or else the latest. Times are those of the last change."""
     symbol, values = call.instrument().symbol, call.values
     from_id, from_time, to_time, limit = values["orderId"], values["startTime"], values["endTime"], values["limit"]
-    times = times_of(call)
+    times = range(*call.times())
     if from_time is None and to_time is None:
         found = await account_orders(call, symbol, tuple(OrderStatus), from_id or 0)
         known = await known_orders(call.reads, found[-limit:] if from_id is None else found[:limit])
@@ -113,12 +112,6 @@ async def all_orders(call: Call) -> Items:
     else:
         known = await _by_time(call, symbol, times, limit, newest_first=from_time is None)
     return _written(call, known)
-
-
-def times_of(call: Call) -> range:
-    """From `startTime` to `endTime`, in ns."""
-    from_time, to_time = call.values["startTime"], call.values["endTime"]
-    return range(from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS)
 
 
 async def _changed_in(call: Call, orders: Sequence[OrderState], times: range, limit: int) -> list[KnownOrder]:
@@ -206,8 +199,8 @@ async def prevented_matches(call: Call) -> list[Json]:
 
 async def _changes(call: Call, order_id: int) -> list[Change] | None:
     """None if the signer has no such order."""
-    if call.reads.state.exchange.feature_level < CHANGES_LEVEL:
-        raise BinanceError(needs_level("This request", CHANGES_LEVEL))
+    if call.reads.state.exchange.feature_level < LEVEL:
+        raise below_level(call, "This request")
     if named_order(call, order_id, None) is None and await _forgotten_order(call, order_id) is None:
         return None
     return (await changes_of(call.reads, [order_id]))[order_id]

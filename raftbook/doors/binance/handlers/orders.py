@@ -26,7 +26,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.errors import OutcomeUnknownError
 from raftbook.json_format import Json, dumps
 from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
-from raftbook.vocabulary.events import OrderState, Rejection, Trade
+from raftbook.vocabulary.events import OrderState, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.records import Instrument
 
@@ -53,21 +53,16 @@ class Placement:
             return acknowledged_text(execution.order_bytes(), time, instrument)
         if is_copy:
             return None
-        trades: list[Json] = []
-        is_plain = True
+        order, has_fills = execution.order_bytes(), answer_type == "FULL"
+        fills: list[Json] = []
         if execution.event_count > 1:  # Most orders only rest. Their event need not be decoded.
-            order_id = order_id_in(execution.order_bytes())
-            for event in execution.events[1:]:
-                if not isinstance(event, Trade):
-                    is_plain = False
-                elif order_id in (event.maker_order_id, event.taker_order_id):
-                    trades.append(shapes.fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id))
-        shown = trades if answer_type == "FULL" else None
-        text = placed_text(execution.order_bytes(), time, shown, instrument) if is_plain else None
-        if text is not None:
-            return text
+            fills = shapes.fills_to_json(execution.events, order_id_in(order), instrument)
+        if len(fills) == execution.event_count - 1:  # The order has done nothing but trade.
+            text = placed_text(order, time, fills if has_fills else None, instrument)
+            if text is not None:
+                return text
         known = known_after(execution, order_of(execution))
-        return dumps(placed_document(self.call, execution, known, instrument, has_fills=shown is not None))
+        return dumps(placed_document(self.call, execution, known, instrument, has_fills=has_fills))
 
     async def answer_from_history(self, execution: Execution) -> bytes:
         """A copy is answered with the order as it stands."""
