@@ -44,6 +44,10 @@ async def place(trader, kind, **changes):
     return done(await ask(trader, kind, **changes))
 
 
+async def no_answer(*_, **__):
+    raise NotReadyError("the history is in trouble")
+
+
 def story(listener):
     """What each new event says, as one text."""
     rows = fields(listener.new(), "e g l i x X eR")
@@ -255,6 +259,15 @@ async def test_a_list_that_is_sent_again_is_one_list(alice, bob):
     assert refused(await ask(alice, "oto"))[:2] == (503, -1007)
 
 
+async def test_a_copy_that_the_history_cannot_describe_is_not_said_to_have_failed(alice, service):
+    single = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "9"}
+    requests = [("order", alice.signed(**single)), ("orderList/oto", alice.signed(**OTO))]
+    service.history.ask = no_answer
+    for path, signed in requests:
+        done(await alice.send("POST", path, signed))
+        assert refused(await alice.send("POST", path, signed))[:2] == (503, -1007)
+
+
 async def test_a_strict_api_takes_no_list_for_an_earlier_one_and_checks_its_prices(bob, service):
     service.config = replace(service.config, binance=replace(service.config.binance, strict=True))
     deposit(service, "bob", "USD", 100)
@@ -292,9 +305,6 @@ async def test_lists_are_found_by_id_and_by_the_time_of_their_status(alice, serv
     assert (await found(startTime=times[0], limit=2), await found(startTime=times[2])) == ([3, 5], [1, 5])
     assert (await found(endTime=times[2]), await found(endTime=ended_at, limit=1)) == ([3, 5], [1])
     assert refused(await alice.ask("GET", "allOrderList", fromId=1, startTime=1))[1] == -1128
-
-    async def no_answer(*_, **__):
-        raise NotReadyError("the history is in trouble")
 
     service.history.ask = no_answer
     assert fields(await alice.get("openOrderList"), "orderListId transactionTime") == [(3, 0), (5, 0)]

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from raftbook.desk.list_pasts import best_known_lists
-from raftbook.desk.order_pasts import KnownOrder, best_known, entered_terms
+from raftbook.desk.order_pasts import KnownOrder, best_known, entered_terms, known_orders
 from raftbook.doors.binance.common import list_shapes, shapes
 from raftbook.doors.binance.common.calls import Call
+from raftbook.doors.binance.handlers.account import fills
+from raftbook.errors import NotReadyError, OutcomeUnknownError
 from raftbook.history.items import prevented_matches
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
@@ -40,8 +44,8 @@ def placed_document(
     call: Call, execution: Execution, known: KnownOrder, instrument: Instrument, *, has_fills: bool
 ) -> Json:
     order_id = known.order.order_id
-    fills = shapes.fills_to_json(execution.events, order_id, instrument) if has_fills else None
-    document = shapes.placed_to_json(known, fills, instrument)
+    shown = shapes.fills_to_json(execution.events, order_id, instrument) if has_fills else None
+    document = shapes.placed_to_json(known, shown, instrument)
     matches = []
     for match in prevented_matches(execution.events):
         if match.taker_order_id == order_id:
@@ -49,6 +53,20 @@ def placed_document(
             price = match.price or (None if maker is None else maker.price)
             matches.append(shapes.match_to_json(match, price, instrument))
     return {**document, "preventedMatches": matches} if matches else document
+
+
+async def copied_documents(
+    call: Call, orders: Sequence[OrderState], instrument: Instrument, *, has_fills: bool
+) -> tuple[list[KnownOrder], list[Json]]:
+    """A copy is answered with the orders as they stand. Returns them with their past, and the document of each."""
+    try:
+        known = await known_orders(call.reads, orders)
+        return known, [
+            shapes.placed_to_json(one, await fills(call, one.order, instrument) if has_fills else None, instrument)
+            for one in known
+        ]
+    except NotReadyError as error:  # That would tell the client that the orders were not entered.
+        raise OutcomeUnknownError("the order was entered before, but the history does not answer") from error
 
 
 async def canceled_documents(call: Call, execution: Execution, name: str | None, instrument: Instrument) -> Items:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from raftbook.desk.order_pasts import known_orders
 from raftbook.doors.binance.common import list_shapes, shapes
 from raftbook.doors.binance.common.calls import Call, Handler
 from raftbook.doors.binance.common.errors import (
@@ -14,8 +13,7 @@ from raftbook.doors.binance.common.errors import (
     Fault,
     too_precise,
 )
-from raftbook.doors.binance.handlers.account import fills
-from raftbook.doors.binance.handlers.answers import canceled_documents, known_after, placed_document
+from raftbook.doors.binance.handlers.answers import canceled_documents, copied_documents, known_after, placed_document
 from raftbook.doors.binance.handlers.list_reads import live_list
 from raftbook.doors.binance.handlers.new_lists import Form, Names, new_list
 from raftbook.doors.binance.handlers.new_orders import LEVEL, below_level
@@ -95,15 +93,10 @@ def _refusal(execution: Execution, command: NewList, names: list[Names]) -> Bina
 
 
 async def _answer(call: Call, execution: Execution, instrument: Instrument) -> Json:
-    """A copy is answered with the orders as they stand."""
     orders, answer_type = execution.orders or (), call.values["newOrderRespType"] or "FULL"
     has_fills = answer_type == "FULL"
     if execution.is_duplicate_order:
-        known = await known_orders(call.reads, orders)
-        reports = [
-            shapes.placed_to_json(one, await fills(call, one.order, instrument) if has_fills else None, instrument)
-            for one in known
-        ]
+        known, reports = await copied_documents(call, orders, instrument, has_fills=has_fills)
     else:
         known = [known_after(execution, order) for order in orders]
         reports = [placed_document(call, execution, one, instrument, has_fills=has_fills) for one in known]

@@ -6,7 +6,7 @@ from typing import Final, final
 
 from msgspec import Raw
 
-from raftbook.desk.order_pasts import entered_terms, known_orders
+from raftbook.desk.order_pasts import entered_terms
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.doors.binance.common.errors import (
@@ -18,8 +18,8 @@ from raftbook.doors.binance.common.errors import (
     fault_of_refusal,
 )
 from raftbook.doors.binance.common.order_text import acknowledged_text, canceled_text, order_id_in, placed_text
-from raftbook.doors.binance.handlers.account import fees_of, fills
-from raftbook.doors.binance.handlers.answers import canceled_documents, known_after, placed_document
+from raftbook.doors.binance.handlers.account import fees_of
+from raftbook.doors.binance.handlers.answers import canceled_documents, copied_documents, known_after, placed_document
 from raftbook.doors.binance.handlers.new_orders import OF_MATCHING, Kind, check_order, new_order
 from raftbook.doors.binance.handlers.order_reads import is_named
 from raftbook.engine.exchange import Exchange
@@ -65,11 +65,9 @@ class Placement:
         return dumps(placed_document(self.call, execution, known, instrument, has_fills=has_fills))
 
     async def answer_from_history(self, execution: Execution) -> bytes:
-        """A copy is answered with the order as it stands."""
-        order, instrument = order_of(execution), self._instrument
-        (known,) = await known_orders(self.call.reads, [order])
-        shown = await fills(self.call, order, instrument) if self._answer_type == "FULL" else None
-        return dumps(shapes.placed_to_json(known, shown, instrument))
+        has_fills = self._answer_type == "FULL"
+        _, documents = await copied_documents(self.call, [order_of(execution)], self._instrument, has_fills=has_fills)
+        return dumps(documents[0])
 
     @property
     def _answer_type(self) -> str:
