@@ -7,6 +7,7 @@ from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 from tests.binance.signing import done, refused
 from tests.binance.test_orders import MISSING
 from tests.binance.ws_client import open_ws
+from tests.support.money import SPOT
 from tests.support.server import serve, with_binance
 
 NEW = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 2, "price": "9"}
@@ -226,3 +227,11 @@ async def test_an_order_that_ends_with_its_list_is_no_prevented_match(bob, node)
     )
     (match,) = (await bob.place("BUY", 3, "10", selfTradePreventionMode="EXPIRE_BOTH"))["preventedMatches"]
     assert (match["makerOrderId"], match["makerPreventedQuantity"], match["takerPreventedQuantity"]) == (1, "2", "3")
+
+
+async def test_a_cancel_that_names_the_wrong_symbol_for_an_order_under_way_shows_the_right_one(alice, node, service):
+    await node.post("/v1/commands", json=[{"op": "add_instrument", **SPOT, "symbol": "OTHER", "price_decimals": 0}])
+    order = NewOrder("SPOT", "alice", "a", Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(9, 0), Number(1, 0))
+    before_each(service, CancelOrder, lambda: service.execute(order))
+    canceled = done(await alice.ask("DELETE", "order", symbol="OTHER", origClientOrderId="a"))
+    assert (canceled["symbol"], canceled["price"], canceled["status"]) == ("SPOT", "9.00", "CANCELED")

@@ -26,6 +26,7 @@ def _words(name: str, words: Mapping[Any, str]) -> dict[int, bytes]:
 
 
 _NIL: Final = 0xC0
+_SYMBOL_AT: Final[i64] = 3
 _TIMES_IN_FORCE: Final = _words("timeInForce", shapes.TIMES_IN_FORCE)
 _TYPES: Final = _words("type", shapes.ORDER_TYPES)
 _POST_ONLY: Final = _words("type", {0: shapes.POST_ONLY})[0]
@@ -64,7 +65,9 @@ def placed_text(order: bytes, time: i64, fills: list[Json] | None, instrument: I
 
 
 def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrument) -> bytes | None:
-    """`name` is the client's id for the cancel. None if the order is not plain."""
+    """`name` is the client's id for the cancel. None if the order is not plain, or is of another instrument."""
+    if text_at(order, field_at(order, _SYMBOL_AT)) != instrument.symbol.encode():
+        return None
     out = BytesWriter()
     _write_names(out, order, name, instrument)
     if not _write_terms(out, order, instrument):

@@ -69,7 +69,7 @@ async def copied_documents(
         raise OutcomeUnknownError("the order was entered before, but the history does not answer") from error
 
 
-async def canceled_documents(call: Call, execution: Execution, name: str | None, instrument: Instrument) -> Items:
+async def canceled_documents(call: Call, execution: Execution, name: str | None) -> Items:
     """One for each single order and each list that the execution has canceled. `name` is that of the cancel."""
     reads, time = call.reads, execution.timestamp
     groups: dict[int, list[OrderState]] = {}
@@ -85,6 +85,7 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None,
     def write(group: list[OrderState]) -> Json:
         group = sorted(group, key=lambda order: order.order_id)
         canceled = [pasts.get(order.order_id) or KnownOrder(order) for order in group]
+        instrument = exchange.instruments[group[0].symbol]
         reports = [shapes.canceled_to_json(known, name, time, instrument) for known in canceled]
         if (list_id := group[0].list_id) is None:
             return reports[0]

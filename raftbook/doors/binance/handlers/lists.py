@@ -124,6 +124,6 @@ async def cancel(call: Call) -> object:
             if error.fault != NOT_CANCELED:
                 raise
         else:
-            documents = await canceled_documents(call, execution, values["newClientOrderId"], instrument)
+            documents = await canceled_documents(call, execution, values["newClientOrderId"])
             return documents.write(documents.values[0])
     raise BinanceError(NOT_CANCELED)

@@ -77,7 +77,7 @@ async def _cancel(cancellation: Cancellation) -> Execution:
 async def cancel_all(call: Call) -> Items:
     instrument, signer = call.instrument(), call.known_signer
     execution = await execute(call, CancelAll(signer.account, instrument.symbol, None, signer.not_after))
-    documents = await canceled_documents(call, execution, None, instrument)
+    documents = await canceled_documents(call, execution, None)
     if not documents.values:
         raise BinanceError(NOT_CANCELED)
     return documents

@@ -96,7 +96,7 @@ class Cancellation:
 
     async def answer_from_history(self, execution: Execution) -> bytes:
         """The order is not plain, or its terms have changed. An order of a list is answered with the list."""
-        documents = await canceled_documents(self.call, execution, self._name, self._instrument)
+        documents = await canceled_documents(self.call, execution, self._name)
         return dumps(documents.write(documents.values[0]))
 
 
