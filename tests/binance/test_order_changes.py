@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from raftbook.vocabulary.commands import CancelOrder, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
+from tests.binance.scenes import deposit
 from tests.binance.signing import done, refused
 from tests.binance.test_orders import MISSING
 from tests.binance.ws_client import open_ws
@@ -235,3 +236,27 @@ async def test_a_cancel_that_names_the_wrong_symbol_for_an_order_under_way_shows
     before_each(service, CancelOrder, lambda: service.execute(order))
     canceled = done(await alice.ask("DELETE", "order", symbol="OTHER", origClientOrderId="a"))
     assert (canceled["symbol"], canceled["price"], canceled["status"]) == ("SPOT", "9.00", "CANCELED")
+
+
+async def test_an_amendment_sees_the_orders_before_it_on_its_connection(node, service):
+    async with serve(with_binance(service)) as url, open_ws(url, service, "alice") as client:
+        service.stall()
+        taken = service.taken
+        await client.say("order.place", **client.signed(**NEW, newClientOrderId="a"))
+        await client.say("order.amend.keepPriority", **client.signed(symbol="SPOT", origClientOrderId="a", newQty=1))
+        await service.has_taken(taken + 1)
+        service.resume()
+        answers = {answer["id"]: answer for answer in [await client.hear() for _ in range(2)]}
+    assert answers[2]["result"]["amendedOrder"]["qty"] == "1"
+
+
+async def test_an_amendment_that_leaves_nothing_after_self_trade_prevention_cancels_the_order(bob, service):
+    deposit(service, "bob", "USD", 100)
+    for quantity in (2, 1):
+        order_id = (await bob.place("SELL", 5, "10"))["orderId"]
+        await bob.place("BUY", 2, "10", selfTradePreventionMode="DECREMENT")
+        named = {"symbol": "SPOT", "orderId": order_id}
+        assert refused(await bob.ask("PUT", "order/amend/keepPriority", **named, newQty=5))[1] == -2038
+        order = done(await bob.ask("PUT", "order/amend/keepPriority", **named, newQty=quantity))["amendedOrder"]
+        assert (order["status"], order["qty"], order["preventedQty"]) == ("CANCELED", "5", "2")
+        assert await bob.get("openOrders") == []

@@ -172,6 +172,7 @@ async def _place(placement: Placement) -> _Part:
 async def amend(call: Call) -> Json:
     """Lowers the quantity of an order, which keeps its place in the book and its client order id."""
     instrument, signer, quantity = call.instrument(), call.known_signer, call.values["newQty"]
+    await catch_up(call)  # The exchange would also raise the quantity, so the check needs the latest one.
     known = await find_order(call)
     if call.values["newClientOrderId"] not in (None, known.order.client_order_id):
         raise BinanceError(KEEPS_ITS_ID)
