@@ -211,10 +211,16 @@ def _texts(text: str) -> list[str]:
         raise ValueError from error
 
 
-def whole_number(text: str) -> int:
+def exact_number(text: str) -> int:
+    """A whole number of at most 19 digits."""
     if not (text.isascii() and text.isdigit() and len(text) < 20):
         raise ValueError
-    return min(int(text), MAX_INTEGER)
+    return int(text)
+
+
+def whole_number(text: str) -> int:
+    """An id, a time or a count. One beyond 64 bits finds the same as the largest that fits."""
+    return min(exact_number(text), MAX_INTEGER)
 
 
 def read_time(text: str) -> int:

@@ -104,13 +104,14 @@ class Signatures:
         return record
 
     def _take_times(self, given: dict[str, str], now: int) -> tuple[int, int | None]:
-        """When the request was sent, and until when it is valid. Without a timestamp, that is `now` and None."""
+        """When the request was sent, and until when it is valid. Without a timestamp, it was sent `now`."""
         given.pop("signature", None)
         given.pop("apiKey", None)
-        window_ns = _read_window(given.pop("recvWindow", None))
+        window = given.pop("recvWindow", None)
+        window_ns = _read_window(window)
         text = given.pop("timestamp", None)
         if text is None:
-            return now, None
+            return now, None if window is None else now + window_ns
         try:
             timestamp = read_time(text)
         except ValueError:

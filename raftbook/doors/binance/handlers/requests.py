@@ -15,6 +15,7 @@ from raftbook.doors.binance.common.calls import (
     TEXTS,
     Parameter,
     Request,
+    exact_number,
     matching,
     up_to,
     whole_number,
@@ -98,8 +99,8 @@ _ORDER: Final = {
     "selfTradePreventionMode": Parameter(
         word_of({word: mode for mode, word in PREVENTIONS.items()}), fault=INVALID_PREVENTION
     ),
-    "strategyId": NUMBER,
-    "strategyType": NUMBER,
+    "strategyId": Parameter(exact_number),
+    "strategyType": Parameter(exact_number),
     "trailingDelta": Parameter(_read_delta),
     "pegPriceType": Parameter(word_of({word: peg for peg, word in PEGS.items()}), fault=INVALID_PEG),
     "pegOffsetType": matching(PEG_OFFSET_TYPE)._replace(fault=INVALID_PEG_OFFSET),
