@@ -311,6 +311,36 @@ async def test_lists_are_found_by_id_and_by_the_time_of_their_status(alice, serv
     assert len(done(await alice.ask("DELETE", "orderList", symbol="SPOT", orderListId=3))["orderReports"]) == 2
 
 
+async def test_a_list_whose_orders_the_exchange_has_forgotten_is_in_the_history(alice, bob, service):
+    async def answers():
+        asked = [("orderList", {"orderListId": 1}), ("openOrderList", {}), ("allOrderList", {})]
+        asked += [("allOrderList", {"startTime": 0}), ("myTrades", {"symbol": "SPOT"})]
+        asked += [("order", {"symbol": "SPOT", "orderId": number}) for number in (1, 2, 3)]
+        return [await alice.get(path, **parameters) for path, parameters in asked]
+
+    def forget(*names):
+        closed = service.state.exchange.registry.closed
+        for name in names:
+            closed._forget(closed.find("alice", name))
+
+    placed = await place(alice, "otoco", listClientOrderId="b")
+    await bob.place("SELL", 2, "10")
+    before = await answers()
+    forget(b"b-1")
+    assert await answers() == before
+    listener = Listener(service, "alice")
+    await listener.events.find_pasts(service)
+    canceled = done(await alice.ask("DELETE", "orderList", symbol="SPOT", listClientOrderId="b"))
+    assert (canceled["orders"], len(listener.new()[-1]["O"])) == (placed["orders"], 3)
+
+    before = await answers()
+    forget(b"b-2", b"b-3")
+    assert await answers() == before
+    assert refused(await bob.ask("GET", "orderList", orderListId=1))[1] == -2013
+    service.history.ask = no_answer
+    assert refused(await alice.ask("GET", "orderList", orderListId=1))[:2] == (503, -1001)
+
+
 async def test_a_list_is_canceled_although_one_of_its_orders_ends_first(alice, bob, service):
     await place(bob, "oco", aboveType="TAKE_PROFIT", abovePrice=None, aboveStopPrice="11", **STOP_LIMIT_BELOW)
     service.stall()
