@@ -5,7 +5,7 @@ node_desk        those of a node
 caller           who is calling: its key, role, accounts and rate; keys checks its proof
 request          a command and its answer
 entry            how commands enter the node: joining, draining, deadlines; mass_cancels splits large cancels
-disclosure       what a caller may see of a report; report_warnings adds what was perhaps not meant
+disclosure       what a caller may see of a report; report_warnings and order_warnings add what was perhaps not meant
 reads            what a door may read
 order_search     which orders an account has; order_pasts: what happened to them
 feeds/           sends the feeds to connections

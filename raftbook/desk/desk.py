@@ -199,8 +199,8 @@ class Visit(ABC):
     def writer(self) -> ReportWriter:
         """Writes reports as the caller may see them. Use it without awaiting."""
 
-    def warnings(self, _rejected: Sequence[Request], /) -> Mapping[Request, str]:
-        """The warnings about these commands, which the exchange has rejected. See report_warnings.py."""
+    def warnings(self, _executed: Sequence[Request], /) -> Mapping[Request, str]:
+        """The warnings about these commands, which are rejected or about lists. See report_warnings.py."""
         return {}
 
     @abstractmethod

@@ -140,10 +140,10 @@ class NodeVisit(Visit):
     def writer(self) -> ReportWriter:
         return self._desk.writer(self.caller)
 
-    def warnings(self, rejected: Sequence[Request], /) -> Mapping[Request, str]:
-        warnings = ReportWarnings(self._desk.reads, self.caller, [request.command for request in rejected])
-        found = warnings.of([cast("Report", request.report) for request in rejected])
-        return {rejected[place]: warning for place, warning in found.items()}
+    def warnings(self, executed: Sequence[Request], /) -> Mapping[Request, str]:
+        warnings = ReportWarnings(self._desk.reads, self.caller, [request.command for request in executed])
+        found = warnings.of([cast("Report", request.report) for request in executed])
+        return {executed[place]: warning for place, warning in found.items()}
 
     def _enter(self, requests: Sequence[Request]) -> None:
         self._entry.enter(requests)

@@ -2,6 +2,7 @@
 
 Accounts need no registration, and blocking or funding one before it trades may be meant. So such a command is executed,
 and its report gets a `warning`. Warnings come from the state of this node, and are no part of the log.
+order_warnings.py has those about orders and lists.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from string import ascii_letters, digits
 from typing import Final
 
 from raftbook.desk.caller import Caller
+from raftbook.desk.order_warnings import warning_of_orders
 from raftbook.desk.reads import Reads
 from raftbook.engine.exchange import Exchange
 from raftbook.json_format.asset_units import warning_of_asset, warning_of_fees
@@ -22,6 +24,7 @@ from raftbook.vocabulary.commands import (
     AddInstrument,
     CancelAfter,
     CancelAll,
+    CancelOrder,
     Command,
     Deposit,
     SetAccountStatus,
@@ -135,7 +138,8 @@ class ReportWarnings:
 
     def of(self, reports: Sequence[Report]) -> dict[int, str]:
         """The warnings by the places of their reports. A pending report has none."""
-        accounts = KnownAccounts(self._reads.state.exchange, self._caller)
+        exchange = self._reads.state.exchange
+        accounts = KnownAccounts(exchange, self._caller)
         found = {}
         for place, (command, report) in enumerate(zip(self._commands, reports, strict=True)):
             execution, warning = report.execution, None
@@ -147,6 +151,8 @@ class ReportWarnings:
                 refusal = execution.events[-1]
                 if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:
                     warning = accounts.warning(name)
+            if (execution.is_about_list or not execution.accepted) and type(command) is not CancelOrder:
+                warning = warning or warning_of_orders(exchange, execution)
             if warning is not None:
                 found[place] = warning
         return found

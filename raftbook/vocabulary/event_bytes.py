@@ -207,6 +207,14 @@ def are_orders(raw: bytes, at: i64) -> bool:
     return raw[at] != _ARRAY_16
 
 
+_FIELDS_BEFORE_LIST: Final = OrderState.__struct_fields__.index("list_id")
+
+
+def may_be_of_list(raw: bytes, at: i64) -> bool:
+    """Whether the array that begins there has the orders of a list, or one order with `list_id` or a later field."""
+    return are_orders(raw, at) or raw[at + 2] > _FIELDS_BEFORE_LIST
+
+
 _REFUSALS: Final = bytes([kind is Rejection for kind in EVENT_CLASSES])
 
 

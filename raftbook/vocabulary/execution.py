@@ -19,6 +19,7 @@ from raftbook.vocabulary.event_bytes import (
     encode_event,
     encode_plain,
     is_refusal,
+    may_be_of_list,
 )
 
 if TYPE_CHECKING:
@@ -286,6 +287,18 @@ class Execution:
         if at <= APART:
             raw, at = self.result.orders, APART - at
         return b"" if at == NONE else raw[at : after_fields(raw, at, 1)]
+
+    @property
+    def is_about_list(self) -> bool:
+        """Whether it is that of a `new_list`, or its order belongs to a list. A plain order is not decoded for this."""
+        result, at = self.result, self.order_at
+        if result is not None:
+            if at == NONE:
+                return False
+            if not (may_be_of_list(result.orders, APART - at) if at <= APART else may_be_of_list(result.events, at)):
+                return False
+        named = self._named()
+        return isinstance(named, tuple) or (named is not None and named.list_id is not None)
 
     @property
     def is_duplicate_order(self) -> bool:

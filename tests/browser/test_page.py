@@ -257,6 +257,11 @@ async def test_a_bracket_and_a_trailing_stop_are_entered_and_a_list_is_shown_tog
     await expect(page.locator("#ticket-total")).to_have_text("100.00 USD")
     statuses = page.locator("#order-rows .of-status")
     await expect(statuses).to_have_text(["Open", "Waiting for entry", "Waiting for entry"])
+    for price, notice in (("99", "Warning: the price 99.00 of"), ("110", "at 110.00")):
+        await page.locator("#order-rows tr").nth(1).get_by_label("Change order").click()
+        await page.get_by_label("Price of order").fill(price)
+        await page.get_by_label("Price of order").press("Enter")
+        await expect(page.locator("#toasts")).to_contain_text(notice)
 
     sell = {"symbol": "LINKED", "account": "supplier", "side": "sell", "price": "100", "quantity": "1"}
     (await http.post(f"{cluster.url('n2')}/v1/orders", json=sell)).raise_for_status()

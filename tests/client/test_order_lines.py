@@ -17,7 +17,9 @@ from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.client.commands import new, numbered
 from tests.support.keyed_venue import ALICE, config_with_keys, venue_of
+from tests.support.sample_orders import bracket
 from tests.support.server import free_listener, serve
+from tests.support.stream_client import open_stream
 
 
 @pytest.fixture
@@ -178,3 +180,13 @@ async def test_binary_reports_put_a_fast_clock_back(trader, ways, nodes):
     await trader.submit(new("a1"))
     assert ways == ["binary"]
     assert trader.log_time_now < nodes.service.log_time_now + 1800 * 10**9
+
+
+async def test_a_list_and_its_replace_have_their_warnings_on_both_kinds_of_stream(trader, ways):
+    assert "warning" not in await trader.submit({"op": "new_list", **bracket("b")})
+    report = await trader.replace("alice", client_order_id="b-3", stop_price="101")
+    assert (ways[-1], "the stop price 101.00 of b-3 is not below" in report["warning"]) == ("binary", True)
+    assert (await trader.submit({"op": "new_list", **bracket("b")}))["warning"] == report["warning"]
+    async with open_stream(trader.url) as stream:
+        answer = await stream.ask("replace", request_id=1, account="alice", client_order_id="b-3", stop_price="101")
+    assert answer["report"]["warning"] == report["warning"]

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, final
 
 from librt.strings import BytesWriter
 from msgspec import Raw
 
+from raftbook.desk.desk import Visit
 from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.feeds.outlet import Outlet
 from raftbook.desk.request import Request
 from raftbook.server.formats.frames import Encoding, begin_text_frame, end_text_frame
 from raftbook.server.formats.problems import problem_json, unexpected
+from raftbook.vocabulary.execution import Report
 
 _CLOSING_BRACE: Final = 125
 
@@ -27,22 +29,31 @@ class CborId:
         self.request_id = request_id
 
 
-def write_answers(requests: Sequence[Request], writer: ReportWriter, outlet: Outlet) -> None:
-    """Writes them all at once."""
-    out = BytesWriter()
+def write_answers(requests: Sequence[Request], visit: Visit, outlet: Outlet) -> None:
+    """Writes them all at once. Only reports about lists get their warnings, so that other orders do not pay for it."""
+    of_lists = [request for request in requests if _is_about_list(request)]
+    warnings: Mapping[Request, str] = visit.warnings(of_lists) if of_lists else {}
+    out, writer = BytesWriter(), visit.writer()
     for request in requests:
         try:
-            outlet.queue(_frame(request, writer, out))
+            outlet.queue(_frame(request, writer, out, warnings.get(request) if of_lists else None))
         except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
             outlet.queue(_frame_with(request.label, "error", problem_json(unexpected(error))))
     outlet.flush()
 
 
-def _frame(request: Request, writer: ReportWriter, out: BytesWriter) -> bytes:
+def _is_about_list(request: Request) -> bool:
+    report = request.report
+    return isinstance(report, Report) and report.execution is not None and report.execution.is_about_list
+
+
+def _frame(request: Request, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:
     label, report = request.label, request.report
     if report is None:
         assert request.problem is not None, "an answer is a report or a problem"
         return _frame_with(label, "error", problem_json(request.problem))
+    if warning is not None:
+        return _frame_with(label, "report", {**writer.json(report), "warning": warning})
     if not isinstance(label, bytes):
         return _frame_with(label, "report", writer.json(report))
     begin_text_frame(out)

@@ -55,17 +55,18 @@ class BinaryEntry:
         """Answers those that came in binary. Returns the others."""
         own: list[Request] = []
         others: list[Request] = []
-        rejected: list[Request] = []
+        doubtful: list[Request] = []
         for request in requests:
             if isinstance(request.label, int):
                 own.append(request)
                 report = request.report
-                if isinstance(report, Report) and report.execution is not None and not report.execution.accepted:
-                    rejected.append(request)
+                execution = report.execution if isinstance(report, Report) else None
+                if execution is not None and (not execution.accepted or execution.is_about_list):
+                    doubtful.append(request)
             else:
                 others.append(request)
         writer = visit.writer()
-        warnings: Mapping[Request, str] = visit.warnings(rejected) if rejected else {}
+        warnings: Mapping[Request, str] = visit.warnings(doubtful) if doubtful else {}
         for request in own:
             try:
                 self._answer(request, writer, warnings.get(request) if warnings else None)

@@ -174,7 +174,7 @@ class _Session(Session):
         if self._binary is not None:
             requests = self._binary.answer(requests, self._visit)
         if requests:
-            write_answers(requests, self._visit.writer(), self._outlet)
+            write_answers(requests, self._visit, self._outlet)
 
     def _answer(self, frame: Frame, answer: Json) -> None:
         if frame.request_id is not NO_REQUEST_ID:

@@ -5,14 +5,14 @@ import { byId, element, icon } from "./dom.js";
 const SHOWN_MS = 6_000;
 const MOST = 4;
 
-/** `kind` is good, bad, wait or plain. */
-export function toast(kind, title, text = "") {
+/** `kind` is good, bad, wait or plain. One that `stays` waits until it is dismissed, or pushed out by later ones. */
+export function toast(kind, title, text = "", { stays = false } = {}) {
   const close = element("button", { type: "button", "aria-label": "Dismiss" }, icon("close"));
   const shown = element("div", { class: `toast ${kind}` }, element("strong", {}, title), close, element("p", {}, text));
   close.addEventListener("click", () => shown.remove());
   let timer;
   const leaveLater = () => {
-    timer = setTimeout(() => shown.remove(), SHOWN_MS);
+    if (!stays) timer = setTimeout(() => shown.remove(), SHOWN_MS);
   };
   shown.addEventListener("pointerenter", () => clearTimeout(timer));
   shown.addEventListener("pointerleave", leaveLater);

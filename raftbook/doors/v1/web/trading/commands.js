@@ -31,11 +31,12 @@ export class Commands {
     if (answer === null) return;
     const { report, node, elapsedMs, sent } = answer;
     if (report.status === "rejected") {
-      this.#tell("bad", "Rejected", `${describe(command)}. ${inWords(report.reason, report.detail)}`);
+      this.#tell("bad", "Rejected", `${describe(command)}. ${inWords(report.reason, report.detail)}${warningOf(report)}`);
     } else {
       const [kind, title, text] = outcomeOf(report, command, this.#instrumentOf(command.symbol));
       const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
-      this.#tell(kind, title, `${text}${exitsText(report)} (${how})`);
+      const isWarned = kind === "good" && report.warning !== undefined;
+      this.#tell(isWarned ? "wait" : kind, title, `${text}${exitsText(report)}${warningOf(report)} (${how})`);
     }
   }
 
@@ -80,10 +81,12 @@ export class Commands {
     const answer = await this.#submit(change, toast);
     if (answer === null) return false;
     if (answer.report.status === "rejected") {
-      toast("bad", "Not changed", reasonOf(answer.report, order));
+      toast("bad", "Not changed", reasonOf(answer.report, order) + warningOf(answer.report));
       return false;
     }
-    toast("good", "Changed", describe({ ...order, ...change }));
+    const changed = describe({ ...order, ...change });
+    if (answer.report.warning === undefined) toast("good", "Changed", changed);
+    else toast("wait", "Changed", `${changed}.${warningOf(answer.report)}`, { stays: true });
     return true;
   }
 
@@ -113,6 +116,11 @@ function exitsText({ orders = [] }) {
   const words = { inactive: "starts when it is filled", open: "is in the book", untriggered: "is waiting" };
   const told = (exit) => ` The ${exit.order_type === "stop" ? "stop loss" : "take profit"} ${words[exit.status] ?? `is ${exit.status}`}.`;
   return orders.slice(1).map(told).join("");
+}
+
+/** The node's warnings, to follow a sentence. Empty without one. */
+function warningOf({ warning }) {
+  return (warning?.split("\n") ?? []).map((line) => ` Warning: ${line}.`).join("");
 }
 
 /** Why a cancel or a change of `order` was rejected. */
