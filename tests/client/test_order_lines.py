@@ -182,11 +182,12 @@ async def test_binary_reports_put_a_fast_clock_back(trader, ways, nodes):
     assert trader.log_time_now < nodes.service.log_time_now + 1800 * 10**9
 
 
-async def test_a_list_and_its_replace_have_their_warnings_on_both_kinds_of_stream(trader, ways):
+async def test_a_list_and_its_replace_have_their_warnings_on_the_stream_and_when_they_are_collected(trader, ways):
     assert "warning" not in await trader.submit({"op": "new_list", **bracket("b")})
     report = await trader.replace("alice", client_order_id="b-3", stop_price="101")
     assert (ways[-1], "the stop price 101.00 of b-3 is not below" in report["warning"]) == ("binary", True)
     assert (await trader.submit({"op": "new_list", **bracket("b")}))["warning"] == report["warning"]
+    assert await trader.collect(report["origin"], report["origin_sequence"], 1) == [report]
     async with open_stream(trader.url) as stream:
         answer = await stream.ask("replace", request_id=1, account="alice", client_order_id="b-3", stop_price="101")
     assert answer["report"]["warning"] == report["warning"]

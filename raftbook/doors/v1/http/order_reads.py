@@ -11,6 +11,7 @@ from starlette.requests import Request
 
 from raftbook.desk.disclosure import is_own
 from raftbook.desk.order_search import Conditions, find_orders, known_count
+from raftbook.desk.order_warnings import warning_of_orders
 from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import problem_codes
 from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
@@ -33,6 +34,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.errors import NotHeldError, ProblemError
 from raftbook.history.items import ended_order_of
 from raftbook.history.questions import Answer as Found
+from raftbook.json_format import Json
 from raftbook.json_format import answers as documents
 from raftbook.json_format.numbers import decimal_text
 from raftbook.json_format.report_text import order_text
@@ -41,6 +43,7 @@ from raftbook.server.formats.problems import malformed
 from raftbook.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.events import OrderState
+from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus
 
@@ -110,7 +113,14 @@ class OrderReadHandlers(Handlers):
             if report.execution is not None and not is_own(report.execution, caller):
                 name = f"{report.origin}/{report.sequence}"
                 raise NotHeldError(f"submission {name} does not belong to an account of this key")
-        write = self._desk.writer(caller).document
+        writer = self._desk.writer(caller)
+
+        def write(report: Report) -> Json | Raw:
+            execution, warning = report.execution, None
+            if execution is not None and execution.is_about_list:
+                warning = warning_of_orders(self._reads.state.exchange, execution)
+            return writer.document(report) if warning is None else {**writer.json(report), "warning": warning}
+
         document = Items(reports, write) if "count" in query else write(reports[0])
         return Answer(document, self._reads.state.index, status_of(reports))
 
