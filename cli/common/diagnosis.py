@@ -104,6 +104,10 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     # The report shows an order that is closed already, which says enough.
     if reason == Reason.UNKNOWN_ORDER.value and not report.get("order"):
         name = command.get("client_order_id") or command.get("order_id")
+        if ids := await _orders_of_list(client, account, command.get("client_order_id")):
+            if command.get("op") == "cancel":
+                return f"{name} is a list; to cancel it, cancel one of its orders: --client-order-id {ids[0]}"
+            return f"{name} is a list; give --client-order-id of one of its orders: {', '.join(ids)}"
         return (
             f"account {account} has no order {name}; if another account has it, add --account; "
             f"`raftbook orders --account {account}` lists the orders of this one"
@@ -113,9 +117,22 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     return None
 
 
+async def _orders_of_list(client: RaftbookClient, account: str, client_list_id: str | None) -> list[str]:
+    """The client order ids of its open orders."""
+    if client_list_id is not None:
+        with suppress(RaftbookError):  # The user sees the refusal in any case.
+            orders = await client.orders(account=account)
+            return [order["client_order_id"] for order in orders if order.get("client_list_id") == client_list_id]
+    return []
+
+
 def _missing_option(order: Mapping[str, object]) -> str | None:
     """Of an invalid order that is a limit order, perhaps only by default."""
     given = {name for name, value in order.items() if value is not None}
+    if "spend" in given and order.get("side") == "sell":
+        return "to sell for an amount, use --proceeds instead of --spend"
+    if "proceeds" in given and order.get("side") == "buy":
+        return "to buy for an amount, use --spend instead of --proceeds"
     if "side" not in given or order.get("order_type") not in (None, "limit") or given & {"spend", "proceeds"}:
         return None
     if given & {"stop_price", "trailing_percent", "trigger", "if_reached"}:

@@ -46,6 +46,8 @@ def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
         return None
     _check_options(order, given)
     first = {name: value for name, value in order.items() if name not in (*_OF_THE_LIST, "client_order_id")}
+    if "or_stop" in given and order["stop_price"] is None:
+        first["if_reached"] = None  # It is meant for the stop of --or-stop alone.
     fields = {
         **{name: order[name] for name in _OF_THE_LIST},
         "client_list_id": order["client_order_id"],
@@ -62,6 +64,8 @@ def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
     document: Json = kept.document(command)
     if document["list_type"] != "oto":
         _check_pair(document["orders"][-2], document["orders"][-1], ["price", *given][-2:])
+    if document["list_type"] != "oco":
+        _check_exits(document["orders"][0], dict(zip(given, document["orders"][1:], strict=True)))
     return document
 
 
@@ -75,7 +79,12 @@ def _check_options(order: Json, given: list[str]) -> None:
         raise WrongUsageError("--or-stop needs an order that waits, with --quantity; a market order trades at once")
     if "or_stop" in given and order["time_in_force"] in ("ioc", "fok") and order["order_type"] not in _STOPS:
         raise WrongUsageError(f"--or-stop needs an order that waits; leave out --tif {order['time_in_force']}")
-    for name in ("trailing_percent", "trigger", "if_reached"):
+    if "or_stop" not in given and order["if_reached"] is not None and order["order_type"] not in _STOPS:
+        raise WrongUsageError(
+            f"--if-reached is for a stop that starts at once, but {option_of(given[-1])} starts when the order is "
+            "filled; leave it out: an exit on the wrong side of --price is refused in any case"
+        )
+    for name in ("trailing_percent", "trigger"):
         if order[name] is not None and order["order_type"] not in _STOPS:
             raise WrongUsageError(
                 f"{option_of(name)} is for the order itself, which is not a stop; to give it to "
@@ -87,7 +96,7 @@ def _linked_order(order: Json, name: str, price: str) -> dict[str, object]:
     shared = {field: order[field] for field in _OF_EACH_ORDER}
     terms = {"price": price} if name == "take_profit" else {"order_type": "stop", "stop_price": price}
     if name == "or_stop":
-        return {"side": order["side"], "quantity": order["quantity"], **terms, **shared}
+        return {**{field: order[field] for field in ("side", "quantity", "if_reached")}, **terms, **shared}
     return {"side": "sell" if order["side"] == "buy" else "buy", **terms, **shared}
 
 
@@ -111,3 +120,18 @@ def _check_pair(limit: Json, stop: Json, names: list[str]) -> None:
             f"{option_of(names[0])} must be {where} {option_of(names[1])}, since both {stop['side']}; check the two "
             "prices and --side"
         )
+
+
+def _check_exits(entry: Json, exits: dict[str, Json]) -> None:
+    """An exit on the wrong side of the entry would run at once. If only the node knows the entry's price, it warns."""
+    field = "stop_price" if entry["order_type"] in _STOPS else "price"
+    if field not in entry or "peg" in entry or "trailing_percent" in entry:
+        return
+    for name, order in exits.items():
+        rise = Decimal(order.get("stop_price") or order["price"]) - Decimal(entry[field])
+        must_be_above = (entry["side"] == "buy") == (name == "take_profit")
+        if rise <= 0 if must_be_above else rise >= 0:
+            raise WrongUsageError(
+                f"{option_of(name)} must be {'above' if must_be_above else 'below'} {option_of(field)} for a "
+                f"{entry['side']}, or it can run as soon as the order is filled; check the prices and --side"
+            )

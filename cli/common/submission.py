@@ -16,6 +16,7 @@ from cli.display.output import OutputFormat, print_result
 from cli.display.render import report_view
 from cli.display.spreadsheet import print_report
 from raftbook.errors import OutcomeUnknownError
+from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
     from cli.display.tables import Json
@@ -65,7 +66,8 @@ def submit_and_report(
     document = conditions.document(command)
     report, remedy = talk(access, lambda client: _report_and_remedy(client, document, wait_s))
     print_result(report, output, report_view, print_report)
-    tell_warning(report)
+    if remedy is None or report.get("reason") != Reason.INVALID_ORDER.value:  # Else the remedy says it with options.
+        tell_warning(report)
     if report["status"] == "rejected":
         if remedy is not None:
             tell(remedy)

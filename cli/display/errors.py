@@ -80,10 +80,11 @@ def tell(sentence: str) -> None:
     print(f"raftbook: {shown}", file=sys.stderr, flush=True)
 
 
-def tell_warning(document: Mapping[str, object]) -> None:
-    """Writes the `warning` of a node's answer to standard error, if it has one."""
-    for line in str(document.get("warning", "")).splitlines():
-        tell(f"warning: {line}")
+def tell_warning(document: Mapping[str, object], line: int | None = None) -> None:
+    """Writes the `warning` of a node's answer to standard error, if it has one. `line` is that of an order file."""
+    place = "" if line is None else f"line {line}: "
+    for sentence in str(document.get("warning", "")).splitlines():
+        tell(f"warning: {place}{sentence}")
 
 
 def start_command(config: str | Path, node_id: str, data_dir: Path | None = None) -> str:

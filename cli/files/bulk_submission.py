@@ -26,7 +26,7 @@ from cli.common.access import Access, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import unknown_symbol
 from cli.common.submission import new_client_order_id
-from cli.display.errors import ExitCode, WrongUsageError, tell
+from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, progress_bar, wants_table
 from cli.display.render import report_line
 from cli.display.spreadsheet import report_writer
@@ -250,6 +250,8 @@ class BulkSubmission:
             self._has_entered |= report["status"] == "accepted"
         if command.order_key is not None:
             self._lost_answers.answer(command.client_id)
+        if command.document["op"] in ("new_list", "replace") and report["status"] == "accepted":
+            tell_warning(report, command.line)  # Neither the summary nor the exit code would show it.
         if report.get("reason") == Reason.UNKNOWN_SYMBOL.value:
             self._unknown_symbols.setdefault(str(report["events"][0]["symbol"]))
 

@@ -19,12 +19,13 @@ from cli.common.access import Access, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import remedy_of
 from cli.common.submission import new_client_order_id, with_plain_numbers
-from cli.display.errors import ExitCode, tell
+from cli.display.errors import ExitCode, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, wants_table
 from cli.files.bulk_submission import opened, refusal
 from cli.files.market_view import MarketView, exchange_of, view_for
 from cli.files.matcher import ORIGIN, execute
 from cli.files.order_file import lines_of_file
+from raftbook.desk.order_warnings import warning_of_orders
 from raftbook.errors import InvalidCommandError, NotEnabledError
 from raftbook.json_format import (
     Conditions,
@@ -88,6 +89,8 @@ class DryRun:
             json["order"] = self._order_to_json(own.order)
         if own.orders is not None:
             json["orders"] = [self._order_to_json(order) | self._outcome_of(order, own) for order in own.orders]
+        if (warning := warning_of_orders(exchange, own)) is not None:
+            json["warning"] = warning
         return json | {"events": [self._certain(event) for event in events]}
 
     def _order_to_json(self, order: OrderState) -> Json:
@@ -209,7 +212,9 @@ def dry_run_order(fields: Mapping[str, Any], *, access: Access, output: OutputFo
         tell(f"nothing was submitted; this is an estimate at log index {dry_run.log_index}, {CAVEAT}")
     else:
         print_json(outcome)
-    if outcome["status"] == "rejected":
+    if outcome["status"] == "accepted":
+        tell_warning(outcome)
+    else:
         remedy = talk(access, lambda client: remedy_of(client, fields, outcome))
         if remedy is not None:
             tell(remedy)
@@ -243,6 +248,7 @@ def dry_run_file(
             print(f"line {line.number} {in_words(outcome)}")
         else:
             print_json(outcome)
+        tell_warning(outcome, line.number)
     outcomes = ", ".join(f"{count:,} would be {status}" for status, count in sorted(counts.items())) or "no commands"
     tell(f"{outcomes}; nothing was submitted; this is an estimate at log index {dry_run.log_index}, {CAVEAT}")
     if counts["rejected"]:

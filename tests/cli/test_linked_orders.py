@@ -70,6 +70,11 @@ def test_options_make_a_bracket_or_a_pair(run):
         (f"{SELL} --price 130 --tif ioc --or-stop 95", "leave out --tif ioc"),
         (f"{BUY} --take-profit 95 --stop-loss 110", "--take-profit must be above --stop-loss, since both sell"),
         (f"{BUY} --or-stop 95", "--price must be below --or-stop"),
+        (f"{BUY} --take-profit 100", "--take-profit must be above --price for a buy"),
+        (f"{SELL} --type stop --stop-price 90 --stop-loss 85", "--stop-loss must be above --stop-price for a sell"),
+        (f"{BUY} --take-profit 110 --stop-loss 105", "--stop-loss must be below --price"),
+        (f"{BUY} --stop-loss 95 --if-reached refuse", "--stop-loss starts when the order is filled; leave it out"),
+        ("submit --symbol SPOT --side sell --spend 5", "raftbook: to sell for an amount, use --proceeds"),
         (f"{BUY} --stop-loss 95 --trailing-percent 5", "--trailing-percent is for the order itself"),
         (f"{BUY} --take-profit 110 --stop-loss x", "raftbook: --stop-loss: "),
         (f"{BUY} --take-profit 110 --proceeds 5", "raftbook: --quantity, --proceeds: both are given"),
@@ -85,6 +90,31 @@ def test_options_that_do_not_go_together_enter_nothing(run, line, words):
     result = run(line)
     assert result.exit_code != 0
     assert words in result.stderr
+
+
+def test_a_pair_whose_stop_is_reached_is_refused_on_request_and_else_gets_a_warning(run):
+    line = f"{SELL} --account r --price 130 --or-stop 125"
+    assert json.loads(run(f"{line} --if-reached refuse").stdout)["reason"] == "would_trigger"
+    assert "warning: the last trade had reached the stop price 125.00" in run(f"{line} --dry-run").stderr
+
+
+def test_the_id_of_a_list_in_place_of_an_order_names_its_orders(run):
+    assert run(f"{SELL} --account l --client-order-id p1 --price 130 --or-stop 95 --if-reached refuse").exit_code == 0
+    assert "cancel one of its orders: --client-order-id p1-1" in run("cancel --account l --client-order-id p1").stderr
+    assert "p1-1, p1-2" in run("replace --account l --client-order-id p1 --quantity 1").stderr
+
+
+def test_the_warning_about_a_list_in_a_file_names_its_line(run, tmp_path):
+    file = tmp_path / "orders.json"
+    orders = [
+        {"side": "sell", "price": "38", "quantity": "1"},
+        {"side": "buy", "order_type": "stop", "stop_price": "11", "trailing_percent": "2"},
+    ]
+    linked = bracket("t", symbol="SPOT", account="bob", list_type="oto", orders=orders)
+    file.write_text(json.dumps({"op": "new_list", **linked}))
+    for more in ("--dry-run", "-o csv"):
+        assert "warning: line 1: the stop t-2 pays at most 11.77" in run(f"submit --file {file} {more}").stderr
+    assert "warning: the stop t-2" in run("replace --account bob --client-order-id t-1 --price 39").stderr
 
 
 def test_conditional_orders_are_entered_shown_and_exported(run, tmp_path):
