@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import raftbook.client
 from raftbook.client import documents
-from raftbook.client.arguments import TimeLike
+from raftbook.client.arguments import NumberLike, TimeLike
 from raftbook.json_format.fields import expected_of
 from raftbook.json_format.forms import FORMS
 from raftbook.vocabulary.commands import COMMANDS
@@ -30,6 +30,7 @@ _STANDARD: Final = frozenset(
         "AsyncIterator",
         "BaseException",
         "Callable",
+        "Decimal",
         "Future",
         "Iterable",
         "Iterator",
@@ -50,7 +51,7 @@ _ALIASES: Final = {
     name: str(value).replace("typing.", "").replace("'", '"')
     for name, value in (*vars(documents).items(), ("Encoding", typing.Literal["json", "cbor"]))
     if typing.get_origin(value) is typing.Literal
-} | {"TimeLike": str(TimeLike).replace("datetime.", "")}
+} | {"TimeLike": str(TimeLike).replace("datetime.", ""), "NumberLike": str(NumberLike).replace("decimal.", "")}
 """Names for a choice of words or types, such as SideName, which the reference replaces with the choice."""
 
 

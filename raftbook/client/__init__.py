@@ -1,8 +1,7 @@
 """A client for a whole cluster: commands with definite answers, reads, feeds that survive a node's failure, live books.
 
     async with RaftbookClient("http://127.0.0.1:8101") as client:       # learns the other nodes by itself
-        order = {"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "100.25", "quantity": "5"}
-        report = await client.submit(order)
+        report = await client.buy("ACME", 5, price="100.25", account="alice")
         book = await client.book("ACME", depth=5, at_least=report["log_index"])
 
 Commands are dicts with the fields of the JSON API, or values of raftbook.engine. Answers are dicts, with the
@@ -13,6 +12,7 @@ types of documents.py. A report with `status` "rejected" is a normal answer. An 
     blocking.py         the same without `await`, for scripts and notebooks
     tables.py           lists and books that show as tables in notebooks
     arguments.py        PURE: commands and arguments as users give them
+    plain_values.py     PURE: the numbers, times and data frames of numpy and pandas
     submitting.py       submits commands to one node after another, until each has a definite answer
     pipelining.py       submits any number of commands in order, without waiting for each answer
     session.py          order entry over a WebSocket

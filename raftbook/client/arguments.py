@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncIterable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Mapping
 from datetime import date, datetime
-from typing import Final, TypeAlias, cast
+from decimal import Decimal
+from typing import Final, TypeAlias, TypeVar, cast
 from urllib.parse import quote
 
+from raftbook.client.plain_values import is_frame, plain, plain_fields, rows_of
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
 from raftbook.json_format.form_reader import id_in_list
 from raftbook.json_format.forms import FORMS
-from raftbook.json_format.typed.iso_times import parse_bound, parse_time
+from raftbook.json_format.typed.iso_times import parse_bound
+from raftbook.json_format.typed.spellings import field_named
+from raftbook.near_names import nearest
 from raftbook.vocabulary.commands import Command
 
 CommandLike: TypeAlias = "Command | Mapping[str, object]"
 """A command as a mapping of its JSON fields, or as a value of `raftbook.vocabulary.commands`."""
+
+NumberLike: TypeAlias = str | int | float | Decimal
+"""A price, a quantity or an amount. A float means the digits that Python shows. The numbers of numpy work too."""
 
 TimeLike: TypeAlias = int | str | datetime | date
 """Nanoseconds since the epoch, a `datetime` with a time zone, a `date` (its start in UTC), or ISO 8601 text."""
@@ -25,6 +32,8 @@ ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
 """By `op`: the field by which the exchange recognizes a copy of a new order or list."""
 
 _FIELDS: Final = {"op"}.union(*(form.__struct_fields__ for form in FORMS.values()))
+_ORDER_FIELDS: Final = frozenset(FORMS["new"].__struct_fields__) - {"side"}
+_Commands = TypeVar("_Commands")
 _EXAMPLE: Final = (
     '{"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "100.25", "quantity": "5"}'
 )
@@ -39,24 +48,45 @@ _EXAMPLES: Final = {
 }
 
 
-def as_document(command: CommandLike) -> Mapping[str, object]:
+def random_id() -> str:
+    return f"cl-{secrets.token_hex(12)}"
+
+
+def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> Mapping[str, object]:
     """The JSON fields of a command, under raftbook's own names.
 
-    A new order or list without an id gets a random one, so that it can be submitted again safely. Raises TypeError if
-    `command` is not a command.
+    A new order or list without an id gets one from `new_id`, so that it can be submitted again safely. Raises TypeError
+    if `command` is not a command, and InvalidCommandError for NaN or a time without a zone.
     """
     if isinstance(command, Mapping):
         command = command if isinstance(command, dict) else dict(command)
-        document = _with_plain_expiry(_in_own_names(command))
-        if isinstance(orders := document.get("orders"), list | tuple):
-            copies = [dict(_with_plain_expiry(one)) if isinstance(one, Mapping) else one for one in orders]
-            document = {**document, "orders": copies}
+        command = plain_fields(command)
+        if "orders" in command and isinstance(orders := _rows_if_frame(command["orders"]), list | tuple):
+            copies = [dict(plain_fields(one)) if isinstance(one, Mapping) else one for one in orders]
+            command = {**command, "orders": copies}
+        document = _in_own_names(command)
         if (field := missing_id(document)) is not None:
-            return {**document, field: f"cl-{secrets.token_hex(12)}"}
+            return {**document, field: new_id()}
         return document
     if isinstance(command, Command):
         return command_to_json(command)
     raise TypeError(f"command: expected a mapping such as {_EXAMPLE}; got {shortened(command)}")
+
+
+def new_order(side: str, symbol: str, fields: Mapping[str, object]) -> dict[str, object]:
+    """The command of `buy` or `sell`. Without an `order_type`, its prices decide the type. Raises TypeError."""
+    # A misspelled price must not make a market order.
+    if unknown := sorted(fields.keys() - _ORDER_FIELDS):
+        near = nearest(field_named(unknown[0]) or unknown[0], _ORDER_FIELDS)
+        hint = f"did you mean {near[0]}?" if near else f"an order has {', '.join(sorted(_ORDER_FIELDS))}"
+        raise TypeError(f"{unknown[0]}: unknown argument; {hint}")
+    named = {name: value for name, value in fields.items() if value is not None}
+    has_limit = "price" in named or "peg" in named
+    if "stop_price" in named or "trailing_percent" in named:
+        order_type = "stop_limit" if has_limit else "stop"
+    else:
+        order_type = "limit" if has_limit else "market"
+    return {"op": "new", **texts(symbol=symbol), "side": side, "order_type": order_type, **named}
 
 
 def missing_id(document: Mapping[str, object]) -> str | None:
@@ -66,34 +96,30 @@ def missing_id(document: Mapping[str, object]) -> str | None:
     return field if field is not None and document.get(field) is None else None
 
 
-def _with_plain_expiry(fields: Mapping[str, object]) -> Mapping[str, object]:
-    if not isinstance(time := fields.get("expire_time"), date):
-        return fields
-    try:
-        return {**fields, "expire_time": parse_time(time.isoformat())}
-    except ValueError as error:
-        raise InvalidCommandError(f"expire_time: {error}", "expire_time") from error
-
-
 def times(**parameters: TimeLike | None) -> dict[str, str]:
     """Those that are not None, in nanoseconds, which nodes of every release take. Raises ValueError."""
     found = {}
     for name, value in parameters.items():
         if value is not None:
             try:
-                found[name] = str(parse_bound(value.isoformat() if isinstance(value, date) else str(value)))
+                found[name] = str(parse_bound(value.isoformat() if isinstance(value, date) else str(plain(value))))
             except ValueError as error:
                 raise ValueError(f"{name}: {error}") from None
     return found
 
 
-def check_commands(commands: object) -> None:
-    """Raises TypeError if `commands` is not an iterable of commands, such as a single command."""
+def checked_commands(commands: _Commands) -> _Commands:
+    """The commands, or the rows of a data frame. Raises TypeError for what is not iterable, or a single command."""
     if type(commands) is list:
-        return
+        return commands
     is_one = isinstance(commands, str | bytes | Mapping | Command)
     if is_one or not isinstance(commands, Iterable | AsyncIterable):
         raise TypeError(f"commands: expected a list such as [{_EXAMPLE}]; got {shortened(commands)}")
+    return _rows_if_frame(commands)
+
+
+def _rows_if_frame(commands: _Commands) -> _Commands:
+    return cast("_Commands", rows_of(commands, _FIELDS)) if is_frame(commands) else commands
 
 
 def shortened(value: object) -> str:
@@ -134,11 +160,11 @@ def _order_ids(command: Mapping[str, object]) -> Iterator[object]:
 
 
 def texts(**parameters: object) -> dict[str, str]:
-    """The parameters as they are. Raises TypeError if one is not text."""
+    """The parameters as plain text. Raises TypeError if one is not text."""
     for name, value in parameters.items():
         if not isinstance(value, str):
             raise TypeError(f"{name}: expected text{_EXAMPLES.get(name, '')}; got {shortened(value)}")
-    return cast("dict[str, str]", parameters)
+    return {name: plain(value) for name, value in parameters.items()}
 
 
 def given(**parameters: str | None) -> dict[str, str]:

@@ -3,7 +3,7 @@
     import raftbook
 
     with raftbook.connect("http://127.0.0.1:8101") as client:
-        report = client.submit({"op": "new", "symbol": "ACME", "side": "buy", "price": "100.25", "quantity": "5"})
+        report = client.buy("ACME", 5, price="100.25", account="alice")
         for message in client.feed("trades", "ACME"):
             ...
 
@@ -24,7 +24,7 @@ from functools import wraps
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 
-from raftbook.client.arguments import CommandLike, check_commands
+from raftbook.client.arguments import CommandLike, checked_commands
 from raftbook.client.client import RaftbookClient
 from raftbook.client.feed import Feed
 from raftbook.client.local_book import Level, LiveBook, Top, same_as
@@ -299,7 +299,7 @@ class SyncSession(Blocking[Session]):
 
 async def _off_loop(commands: Iterable[CommandLike]) -> AsyncIterator[CommandLike]:
     """Yields `commands`. Unless they are a list, another thread reads them, since they may block or use the client."""
-    check_commands(commands)
+    commands = checked_commands(commands)
     if isinstance(commands, Sequence):
         for command in commands:
             yield command
@@ -351,6 +351,8 @@ class SyncClient(Blocking[RaftbookClient]):
         other._original = self._original.at(url)  # noqa: SLF001 (of this class)
         return other
 
+    buy = blocking(RaftbookClient.buy)
+    sell = blocking(RaftbookClient.sell)
     submit = blocking(RaftbookClient.submit)
     submit_list = blocking(RaftbookClient.submit_list)
     submit_many = blocking(RaftbookClient.submit_many)

@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overl
 
 from raftbook.client.arguments import (
     CommandLike,
+    NumberLike,
     TimeLike,
     as_document,
-    check_commands,
+    checked_commands,
     given,
+    new_order,
     path_of_order,
     quoted,
     shortened,
@@ -23,6 +25,7 @@ from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.client.local_book import LiveBook
 from raftbook.client.order_lines import OrderLines
 from raftbook.client.pipelining import Pipeline
+from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING, Session
 from raftbook.client.submitting import Delivery, Submitting, with_not_after
 from raftbook.client.tables import BookTable, Table, documents_of
@@ -102,7 +105,7 @@ class RaftbookClient:
         if any(map(is_https, checked_urls)) or any((ca_file, certificate_file, key_file)):
             tls = client_context(ca_file, certificate_file, key_file)
         self._nodes = Nodes(list(checked_urls))
-        self._timeout_s = timeout_s
+        self._timeout_s = float(timeout_s)
         self._encoding = encoding
         self._http = HttpExchange(Authenticator(api_key), tls, transport)
         self._http.know(checked_urls)
@@ -170,6 +173,41 @@ class RaftbookClient:
 
     # ---------------------------------------------------------------- submissions
 
+    async def buy(
+        self,
+        /,
+        symbol: str,
+        quantity: NumberLike | None = None,
+        *,
+        price: NumberLike | None = None,
+        account: str | None = None,
+        wait_s: float = DEFAULT_WAIT_S,
+        **fields: object,
+    ) -> Report:
+        """Submits an order to buy, and returns its definite report. Without a `price`, it is a market order.
+
+        `fields` are the other fields of a new order, such as `client_order_id`, `time_in_force`, `post_only`,
+        `expire_time` or `spend`. With a `stop_price` or a `trailing_percent` it is a stop, and with a `peg` a limit
+        order. A field that is None is not given. Raises the errors of `submit_many`.
+        """
+        order = new_order("buy", symbol, {"quantity": quantity, "price": price, "account": account, **fields})
+        return await self.submit(order, wait_s=wait_s)
+
+    async def sell(
+        self,
+        /,
+        symbol: str,
+        quantity: NumberLike | None = None,
+        *,
+        price: NumberLike | None = None,
+        account: str | None = None,
+        wait_s: float = DEFAULT_WAIT_S,
+        **fields: object,
+    ) -> Report:
+        """Submits an order to sell, with the arguments of `buy`."""
+        order = new_order("sell", symbol, {"quantity": quantity, "price": price, "account": account, **fields})
+        return await self.submit(order, wait_s=wait_s)
+
     async def submit(self, command: CommandLike, *, wait_s: float = DEFAULT_WAIT_S) -> Report:
         """Submits one command and returns its definite report.
 
@@ -204,6 +242,9 @@ class RaftbookClient:
     async def submit_many(self, commands: Sequence[CommandLike], *, wait_s: float = DEFAULT_WAIT_S) -> list[Report]:
         """Submits `commands` together and returns their definite reports, in the same order.
 
+        `commands` may be a data frame of pandas, with a column for each field. An empty cell is a field that is not
+        given. `submit_list`, `submit_once` and `pipeline` take one too.
+
         One node takes all of them and executes them in order. If it fails, or does not execute them in time, the client
         submits them to the next node, for up to `wait_s` in total. It repeats only commands that are safe to repeat:
         `new`, `new_list`, `cancel`, `add_instrument`, `add_asset` and transfers. A command is valid for 5 seconds
@@ -217,13 +258,17 @@ class RaftbookClient:
             InvalidCommandError: a command has a value that cannot be sent.
             TypeError: `commands` is not a list of commands.
         """
-        check_commands(commands)
-        if not commands:
+        documents = self._documents(commands)
+        if not documents:
             return []
         await self._learn_cluster()
         now_ns = self.log_time_now
-        delivery = Delivery([with_not_after(as_document(command), now_ns) for command in commands])
-        return await Submitting(self._http, self._nodes, self._timeout_s, self._lines).deliver(delivery, wait_s=wait_s)
+        delivery = Delivery([with_not_after(document, now_ns) for document in documents])
+        submitting = Submitting(self._http, self._nodes, self._timeout_s, self._lines)
+        return await submitting.deliver(delivery, wait_s=float(wait_s))
+
+    def _documents(self, commands: Iterable[CommandLike]) -> list[Mapping[str, object]]:
+        return [as_document(command, self._http.new_id) for command in checked_commands(commands)]
 
     async def submit_once(
         self, commands: Sequence[CommandLike], *, wait_s: float = 0.0, busy_timeout_s: float | None = None
@@ -238,9 +283,8 @@ class RaftbookClient:
             UnreachableError: no node answers. No command was taken.
             ProblemError: the node refused the request. No command was taken.
         """
-        check_commands(commands)
+        documents = self._documents(commands)
         await self._learn_cluster()
-        documents = [as_document(command) for command in commands]
         patience_s = self._timeout_s if busy_timeout_s is None else busy_timeout_s
         submitting = Submitting(self._http, self._nodes, self._timeout_s)
         return await submitting.send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
@@ -251,8 +295,8 @@ class RaftbookClient:
         `origin` and `first_sequence` are the `origin` and `origin_sequence` of the first report. Any node can answer
         once it has executed the commands.
         """
-        path = f"/v1/submissions/{quoted(origin=origin)}/{first_sequence}"
-        answer = await self.get(path, {"count": str(count), "wait_s": f"{wait_s:.3f}"}, wait_s=wait_s)
+        path = f"/v1/submissions/{quoted(origin=origin)}/{_text(first_sequence)}"
+        answer = await self.get(path, {"count": str(plain(count)), "wait_s": f"{wait_s:.3f}"}, wait_s=wait_s)
         return cast("list[Report]", documents_of(answer))
 
     async def pipeline(
@@ -337,24 +381,31 @@ class RaftbookClient:
         """Adds an asset, which accounts can then have. Until it is in use, add it again to correct its `decimals`."""
         return await self.submit({"op": "add_asset", **texts(asset=asset), "decimals": decimals})
 
-    async def deposit(self, account: str, asset: str, amount: str, *, reference: str) -> Report:
+    async def deposit(self, account: str, asset: str, amount: NumberLike, *, reference: str) -> Report:
         """Adds money that came from outside to the balance of an account.
 
         The same `reference` counts once. So it is safe to repeat a deposit whose outcome is unknown.
         """
         return await self.submit(_transfer("deposit", account, asset, amount, reference))
 
-    async def withdraw(self, account: str, asset: str, amount: str, *, reference: str) -> Report:
+    async def withdraw(self, account: str, asset: str, amount: NumberLike, *, reference: str) -> Report:
         """Takes money out of the balance of an account. The same `reference` counts once."""
         return await self.submit(_transfer("withdraw", account, asset, amount, reference))
 
-    async def transfer(self, account: str, to_account: str, asset: str, amount: str, *, reference: str) -> Report:
+    async def transfer(
+        self, account: str, to_account: str, asset: str, amount: NumberLike, *, reference: str
+    ) -> Report:
         """Moves money from `account` to `to_account`. The same `reference` counts once."""
         command = _transfer("transfer", account, asset, amount, reference)
         return await self.submit({**command, **texts(to_account=to_account)})
 
     async def set_fees(
-        self, symbol: str, *, maker_fee: str | None = None, taker_fee: str | None = None, account: str | None = None
+        self,
+        symbol: str,
+        *,
+        maker_fee: NumberLike | None = None,
+        taker_fee: NumberLike | None = None,
+        account: str | None = None,
     ) -> Report:
         """Changes the fees of an instrument, in percent, or with `account` those of one account in it.
 
@@ -362,10 +413,10 @@ class RaftbookClient:
         """
         if (maker_fee is None) != (taker_fee is None):
             raise ValueError("give both maker_fee and taker_fee")
-        fees = given(maker_fee=maker_fee, taker_fee=taker_fee, account=account)
-        return await self.submit({"op": "set_fees", **texts(symbol=symbol), **fees})
+        fees = {} if maker_fee is None else {"maker_fee": maker_fee, "taker_fee": taker_fee}
+        return await self.submit({"op": "set_fees", **texts(symbol=symbol), **given(account=account), **fees})
 
-    async def set_credit(self, account: str, asset: str, credit_limit: str) -> Report:
+    async def set_credit(self, account: str, asset: str, credit_limit: NumberLike) -> Report:
         """Sets how far the balance of an account may fall below zero in an asset."""
         names = texts(account=account, asset=asset)
         return await self.submit({"op": "set_credit", **names, "credit_limit": credit_limit})
@@ -393,7 +444,7 @@ class RaftbookClient:
         Raises ProblemError with the code `unknown_order` if there is no such order.
         """
         if order_id is not None:
-            order = cast("Order", document_of(await self._read(f"/v1/orders/{order_id}", read, account=account)))
+            order = cast("Order", document_of(await self._read(f"/v1/orders/{_text(order_id)}", read, account=account)))
             if client_order_id not in (None, order["client_order_id"]):
                 detail = f"order {order_id} has the client order id {order['client_order_id']}, not {client_order_id}"
                 raise ProblemError(404, "unknown_order", detail)
@@ -453,7 +504,7 @@ class RaftbookClient:
         book is returned.
         """
         path = f"/v1/book/{quoted(symbol=symbol)}"
-        document = document_of(await self._read(path, read, depth=_text(depth), level=str(level)))
+        document = document_of(await self._read(path, read, depth=_text(depth), level=_text(level)))
         book = BookTable(cast("dict[str, object]", document))
         return cast("Book", book) if level == 2 else cast("OrderBook", book)
 
@@ -506,7 +557,7 @@ class RaftbookClient:
         """
         names = given(account=account, symbol=symbol, order_id=_text(order_id))
         period = times(from_time=from_time, to_time=to_time)
-        return documents_of(await self._read("/v1/fills", read, **names, **period, limit=str(limit)))
+        return documents_of(await self._read("/v1/fills", read, **names, **period, limit=_text(limit)))
 
     async def ledger(
         self,
@@ -524,7 +575,7 @@ class RaftbookClient:
         """
         period = times(from_time=from_time, to_time=to_time)
         names = given(account=account, asset=asset)
-        return documents_of(await self._read("/v1/ledger", read, **names, **period, limit=str(limit)))
+        return documents_of(await self._read("/v1/ledger", read, **names, **period, limit=_text(limit)))
 
     async def history(
         self,
@@ -616,7 +667,7 @@ class RaftbookClient:
         10,000, combines the updates of that time. If the connection is lost, the client connects to any node again, for
         up to `reconnect_timeout_s`.
         """
-        subscription = {"channel": channel, **texts(symbol=symbol), **_every(interval_ms)}
+        subscription = {**texts(channel=channel, symbol=symbol), **_every(interval_ms)}
         return Feed(self._streams(), subscription, from_sequence=from_sequence, reconnect_timeout_s=reconnect_timeout_s)
 
     def own_orders(
@@ -682,14 +733,14 @@ class RaftbookClient:
 
 
 def _text(number: int | None) -> str | None:
-    return None if number is None else str(number)
+    return None if number is None else str(plain(number))
 
 
 def _every(interval_ms: int | None) -> dict[str, int]:
-    return {} if interval_ms is None else {"interval_ms": interval_ms}
+    return {} if interval_ms is None else {"interval_ms": plain(interval_ms)}
 
 
-def _transfer(op: str, account: str, asset: str, amount: str, reference: str) -> dict[str, object]:
+def _transfer(op: str, account: str, asset: str, amount: NumberLike, reference: str) -> dict[str, object]:
     return {"op": op, "amount": amount, **texts(account=account, asset=asset, reference=reference)}
 
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
+from raftbook.client.arguments import NumberLike
+
 Consistency: TypeAlias = Literal["local", "linearizable"]
 
 
@@ -27,10 +29,10 @@ class ReadOptions(TypedDict, total=False):
 class Changes(TypedDict):
     """The fields that `replace` can change. `display_quantity` "0" displays the whole order."""
 
-    price: NotRequired[str]
-    quantity: NotRequired[str]
-    stop_price: NotRequired[str]
-    display_quantity: NotRequired[str]
+    price: NotRequired[NumberLike]
+    quantity: NotRequired[NumberLike]
+    stop_price: NotRequired[NumberLike]
+    display_quantity: NotRequired[NumberLike]
     expire_time: NotRequired[int | str | datetime]
 
 

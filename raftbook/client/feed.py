@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import TYPE_CHECKING, Final, Self, cast
 
+from raftbook.client.plain_values import plain
 from raftbook.client.transport.nodes import another_may_serve, asked_pause_s, may_serve_later
 from raftbook.client.transport.stream_connection import (
     FELL_BEHIND,
@@ -68,7 +69,7 @@ class Feed:
         self.resumptions = 0
         self._streams = streams
         self._subscription = subscription
-        self._continuity = Continuity(str(subscription["channel"]), from_sequence)
+        self._continuity = Continuity(str(subscription["channel"]), plain(from_sequence))
         self._patience_s = reconnect_timeout_s
         self._connection: StreamConnection | None = None
         self._was_connected = False

@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping, Se
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
-from raftbook.client.arguments import CommandLike, as_document, check_commands, named_order_ids
+from raftbook.client.arguments import CommandLike, as_document, checked_commands, named_order_ids
 from raftbook.client.submitting import advice_for, is_definite
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 
@@ -55,8 +55,7 @@ class Pipeline:
         self, commands: Iterable[CommandLike] | AsyncIterable[CommandLike]
     ) -> AsyncGenerator[tuple[int, Report]]:
         """Yields (position, report) in the order of `commands`."""
-        check_commands(commands)
-        feeder = asyncio.create_task(self._feed(commands))
+        feeder = asyncio.create_task(self._feed(checked_commands(commands)))
         sender = asyncio.create_task(self._send())
         try:
             while (oldest := await self._sent.get()) is not None:

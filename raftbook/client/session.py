@@ -153,11 +153,12 @@ class Session:
             raise BusyError(
                 f"{len(self._unanswered)} commands of this session have no answer yet; wait for some of them"
             )
-        document = with_not_after(as_document(command), self._streams.http.clock.now_ns())
+        http = self._streams.http
+        document = with_not_after(as_document(command, http.new_id), http.clock.now_ns())
         self._streams.check_command(document)
         loop = asyncio.get_running_loop()
         self._last_number += 1
-        entry = _Command(self._last_number, document, loop.time() + wait_s)
+        entry = _Command(self._last_number, document, loop.time() + float(wait_s))
         entry.timer = loop.call_at(entry.deadline, self._expire, entry)
         entry.future.add_done_callback(lambda _: self._forget(entry))
         self._unanswered[entry.number] = entry

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
 import httpx
 import msgspec
 
+from raftbook.client.arguments import random_id
 from raftbook.client.transport.answers import Answer, refusal
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
@@ -43,6 +44,8 @@ class HttpExchange:
     ) -> None:
         self.authenticator = authenticator
         self.clock = authenticator.clock
+        self.new_id: Callable[[], str] = random_id
+        """Makes the id of a new order or list that has none."""
         self.tls = tls
         self.is_closed = False
         self.streams: set[_Stream] = set()

@@ -1,0 +1,79 @@
+"""Turns the values of numpy and pandas, and times, into those of JSON. Pure.
+
+It imports neither library: a caller that has such a value has imported it already.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Collection, Mapping
+from datetime import date
+from math import isfinite
+from typing import Any, Final
+
+from raftbook.errors import InvalidCommandError
+from raftbook.json_format.typed.iso_times import parse_time
+
+_READY: Final = frozenset({str, int, bool, type(None)})
+_EXACT_UP_TO: Final = 2**53
+"""A larger float may have lost the last digits of an integer."""
+
+
+def plain(value: Any) -> Any:
+    """A number, text or time of numpy as one of Python. Any other value stays as it is.
+
+    A float keeps the digits that numpy shows, so a float32 of 0.1 is 0.1. A whole one becomes an integer, since pandas
+    stores integers as floats if a column has gaps.
+    """
+    numpy = sys.modules.get("numpy")
+    if numpy is None or not isinstance(value, numpy.generic):
+        return value
+    if value.dtype.kind == "f":
+        number = float(numpy.format_float_scientific(value))
+        return int(number) if number.is_integer() and abs(number) < _EXACT_UP_TO else number
+    return value.item() if value.dtype.kind in "biuU" else value
+
+
+def plain_fields(fields: Mapping[str, object]) -> Mapping[str, object]:
+    """The fields of a command with plain values, and times in nanoseconds. Raises InvalidCommandError."""
+    if _READY.issuperset(map(type, fields.values())):
+        return fields
+    return {name: _plain_field(name, value) for name, value in fields.items()}
+
+
+def _plain_field(name: str, given: object) -> object:
+    value = plain(given)
+    if isinstance(value, date) or _is_of("numpy", "datetime64", value):
+        try:
+            return parse_time(value.isoformat() if isinstance(value, date) else str(value))
+        except ValueError as error:
+            raise InvalidCommandError(f"{name}: {error}", name) from error
+    # JSON would have null in its place, which means that the field is not given.
+    if (isinstance(value, float) and not isfinite(value)) or type(value).__name__ == "NAType":
+        raise InvalidCommandError(f"{name}: {value} is not a number; give a number, or leave the field out", name)
+    return value
+
+
+def is_frame(value: object) -> bool:
+    return _is_of("pandas", "DataFrame", value)
+
+
+def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
+    """The rows of a data frame, without their empty cells. An index counts if it has the name of one of `fields`."""
+    if indexes := [name for name in frame.index.names if name in fields and name not in frame.columns]:
+        frame = frame.reset_index(indexes)
+    if not frame.columns.is_unique:
+        name = str(frame.columns[frame.columns.duplicated()][0])
+        raise InvalidCommandError(f"{name}: the data frame has several columns of this name; keep one of them", name)
+    rows: list[dict[str, object]] = [{} for _ in range(len(frame))]
+    for name, column in frame.items():
+        # Iterating over a column would make a float32 longer, with digits that nobody has written.
+        values = column.to_numpy() if column.dtype.kind == "f" else column
+        for row, value, is_given in zip(rows, values, column.notna(), strict=True):
+            if is_given:
+                row[str(name)] = value
+    return rows
+
+
+def _is_of(library: str, kind: str, value: object) -> bool:
+    return isinstance(value, getattr(sys.modules.get(library), kind, ()))
