@@ -111,6 +111,7 @@ nav:
       - page.md
       - terminal.md
       - order-files.md
+      - in-memory.md
       - engine.md
       - Programs for Binance:
           - binance/index.md

@@ -1,7 +1,7 @@
 """raftbook: a small, highly available exchange. Every node has the whole live order book.
 
 `raftbook.connect(url)` returns a client for scripts and notebooks. `raftbook.RaftbookClient` is the asynchronous one.
-Both are loaded on first use, since nodes do not need them.
+`raftbook.in_memory()` returns an exchange inside your program. All are loaded on first use, since nodes need none.
 """
 
 from __future__ import annotations
@@ -10,13 +10,18 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient, SyncClient, connect
+    from raftbook.memory.exchange import in_memory
 
 __version__ = "0.2.0"
 
-__all__ = ["RaftbookClient", "SyncClient", "__version__", "connect"]
+__all__ = ["RaftbookClient", "SyncClient", "__version__", "connect", "in_memory"]
 
 
 def __getattr__(name: str) -> object:
+    if name == "in_memory":
+        from raftbook.memory.exchange import in_memory  # noqa: PLC0415 (see above)
+
+        return in_memory
     if name in __all__:
         from raftbook import client  # noqa: PLC0415 (see above)
 

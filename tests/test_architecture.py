@@ -174,14 +174,14 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
     return wrong
 
 
-ENTRY_POINTS = {"raftbook": "raftbook.client", "raftbook.__main__": "cli.main"}
+ENTRY_POINTS = {"raftbook": {"raftbook.client", "raftbook.memory.exchange"}, "raftbook.__main__": {"cli.main"}}
 """These two import upwards, and only when they are asked to."""
 
 
 @pytest.mark.parametrize("module", MODULES, ids=[module.name for module in MODULES])
 def test_a_module_imports_only_from_its_own_folder_and_those_above(module):
     if module.name in ENTRY_POINTS:
-        assert {name for name in imports_of(module.tree) if within(name, PACKAGES)} == {ENTRY_POINTS[module.name]}
+        assert {name for name in imports_of(module.tree) if within(name, PACKAGES)} == ENTRY_POINTS[module.name]
     else:
         assert forbidden_imports(module.name, module.tree) == []
 
@@ -224,7 +224,8 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
     reaching = {
         name.removeprefix("raftbook.doors.")
         for name, imported in own_imports()
-        if within(name, ["raftbook.doors"]) and within(imported, ["raftbook.node", "raftbook.member"])
+        if within(name, ["raftbook.doors"])
+        and within(imported, ["raftbook.node", "raftbook.member", "raftbook.desk.service"])
     }
     assert reaching <= {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers"}
 

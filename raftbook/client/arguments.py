@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Mapping
 from datetime import date, datetime
 from decimal import Decimal
@@ -10,6 +9,7 @@ from typing import Final, TypeAlias, TypeVar, cast
 from urllib.parse import quote
 
 from raftbook.client.plain_values import is_frame, plain, plain_fields, rows_of
+from raftbook.client.transport.ids import random_id
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
 from raftbook.json_format.form_reader import id_in_list
@@ -46,10 +46,6 @@ _EXAMPLES: Final = {
     "side": ', "buy" or "sell"',
     "status": ' such as "trading"',
 }
-
-
-def random_id() -> str:
-    return f"cl-{secrets.token_hex(12)}"
 
 
 def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> Mapping[str, object]:

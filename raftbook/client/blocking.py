@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import threading
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager
@@ -43,29 +44,25 @@ _CLOSE_S: Final = 1.0
 """How long calls in other threads may take to end by themselves when the client is closed."""
 
 
-class LoopThread:
-    """An event loop in its own thread, until `stop`."""
-
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="raftbook client", daemon=True)
-        self._thread.start()
+class Runner(ABC):
+    """Runs coroutines on an event loop for callers that do not await."""
 
     @property
+    @abstractmethod
     def is_running(self) -> bool:
-        return self._thread.is_alive()
+        """False after `stop`."""
 
+    @abstractmethod
     def run(self, work: Coroutine[Any, Any, _T]) -> _T:
         """Runs `work` on the loop and returns its result. If the wait is interrupted, as by Ctrl-C, cancels `work`."""
-        if not self.is_running:
-            work.close()
-            raise RuntimeError("this client is closed; create another one with raftbook.connect()")
-        future = self.start(work)
-        try:
-            return future.result()
-        except BaseException:
-            future.cancel()
-            raise
+
+    @abstractmethod
+    def start(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
+        """Runs `work` on the loop, and need not wait for it."""
+
+    @abstractmethod
+    def stop(self) -> None:
+        """Ends everything on the loop. A second call does nothing."""
 
     def call(self, function: Callable[[], _T]) -> _T:
         """Calls `function` on the loop, so that nothing changes while it reads."""
@@ -74,10 +71,6 @@ class LoopThread:
             return function()
 
         return self.run(call())
-
-    def start(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
-        """Runs `work` on the loop without waiting for it."""
-        return asyncio.run_coroutine_threadsafe(work, self._loop)
 
     def iterate(self, items: AsyncIterator[_T]) -> Iterator[_T]:
         """Yields from an asynchronous generator, and closes it at the end."""
@@ -92,8 +85,34 @@ class LoopThread:
             if self.is_running:
                 self.run(items.aclose())  # type: ignore[attr-defined]
 
+
+class LoopThread(Runner):
+    """An event loop in its own thread, until `stop`."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="raftbook client", daemon=True)
+        self._thread.start()
+
+    @property
+    def is_running(self) -> bool:
+        return self._thread.is_alive()
+
+    def run(self, work: Coroutine[Any, Any, _T]) -> _T:
+        if not self.is_running:
+            work.close()
+            raise RuntimeError("this client is closed; create another one with raftbook.connect()")
+        future = self.start(work)
+        try:
+            return future.result()
+        except BaseException:
+            future.cancel()
+            raise
+
+    def start(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
+        return asyncio.run_coroutine_threadsafe(work, self._loop)
+
     def stop(self) -> None:
-        """Ends everything on the loop, then the thread. A second call does nothing."""
         if self.is_running:
             self.run(_end_tasks())
             self._loop.call_soon_threadsafe(self._loop.stop)
@@ -115,29 +134,29 @@ async def _end_tasks() -> None:
 
 
 class Blocking(Generic[_Original]):
-    """Stands for `original`, which is on the loop of `thread`."""
+    """Stands for `original`, which is on the loop of `runner`."""
 
-    def __init__(self, thread: LoopThread, original: _Original) -> None:
-        self._thread = thread
+    def __init__(self, runner: Runner, original: _Original) -> None:
+        self._runner = runner
         self._original = original
 
     def __enter__(self) -> Self:
-        self._thread.run(self._original.__aenter__())
+        self._runner.run(self._original.__aenter__())
         return self
 
     def __exit__(self, *details: object) -> None:
-        if self._thread.is_running:
-            self._thread.run(self._original.__aexit__(*details))  # type: ignore[arg-type]
+        if self._runner.is_running:
+            self._runner.run(self._original.__aexit__(*details))  # type: ignore[arg-type]
 
 
 def made_from(
-    method: Callable[Concatenate[_Original, _P], _Returned], end: Callable[[LoopThread, _Returned], _T]
+    method: Callable[Concatenate[_Original, _P], _Returned], end: Callable[[Runner, _Returned], _T]
 ) -> Callable[Concatenate[Blocking[_Original], _P], _T]:
     """A method that calls `method` of the original. `end` turns what it returns into something without `await`."""
 
     @wraps(method)
     def call(self: Blocking[_Original], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        return end(self._thread, method(self._original, *arguments, **named))
+        return end(self._runner, method(self._original, *arguments, **named))
 
     signature = inspect.signature(method)
     returned = end.__name__ if isinstance(end, type) else str(signature.return_annotation).replace("Async", "")
@@ -150,7 +169,7 @@ def blocking(
     method: Callable[Concatenate[_Original, _P], Coroutine[Any, Any, _T]],
 ) -> Callable[Concatenate[Blocking[_Original], _P], _T]:
     """The method without `await`."""
-    return made_from(method, LoopThread.run)
+    return made_from(method, lambda runner, work: runner.run(work))
 
 
 def with_arguments_of(model: Callable[_P, object]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
@@ -180,15 +199,15 @@ class SyncFeed(Blocking[Feed]):
     stale_since: int | None = same_as("_original")
     """The time, in ns since the epoch, from which the feed may be out of date; None while it is up to date."""
 
-    def __init__(self, thread: LoopThread, feed: Feed) -> None:
-        super().__init__(thread, feed)
+    def __init__(self, runner: Runner, feed: Feed) -> None:
+        super().__init__(runner, feed)
 
     def __iter__(self) -> Iterator[FeedMessage]:
         return self
 
     def __next__(self) -> FeedMessage:
         try:
-            return self._thread.run(_next(self._original))
+            return self._runner.run(_next(self._original))
         except (StopAsyncIteration, CancelledError):
             raise StopIteration from None
 
@@ -226,8 +245,8 @@ class SyncBook(Blocking[LiveBook]):
     stale_since: int | None = same_as("_original")
     """The time, in ns since the epoch, from which the book may be out of date; None while it is up to date."""
 
-    def __init__(self, thread: LoopThread, book: LiveBook) -> None:
-        super().__init__(thread, book)
+    def __init__(self, runner: Runner, book: LiveBook) -> None:
+        super().__init__(runner, book)
 
     def _repr_html_(self) -> str:
         return book_html(self.symbol, *self.depth(MOST_SHOWN))
@@ -245,27 +264,27 @@ class SyncBook(Blocking[LiveBook]):
     @property
     def top(self) -> Top:
         """The best bid and the best ask."""
-        return self._thread.call(lambda: self._original.top)
+        return self._runner.call(lambda: self._original.top)
 
     def depth(self, limit: int | None = None) -> tuple[list[Level], list[Level]]:
         """The bids and the asks at the same moment, best first: the best `limit` levels, or all."""
-        return self._thread.call(lambda: self._original.depth(limit))
+        return self._runner.call(lambda: self._original.depth(limit))
 
     def orders(self, side: str, limit: int | None = None) -> list[BookOrder]:
         """The orders of a side ("buy" or "sell") by priority: the first `limit`, or all. Needs `level=3`."""
-        return self._thread.call(lambda: self._original.orders(side, limit))
+        return self._runner.call(lambda: self._original.orders(side, limit))
 
     def wait_until(self, condition: Callable[[LiveBook], bool], timeout_s: float | None = None) -> None:
         """Returns when `condition(book)` is true. Raises TimeoutError after `timeout_s`."""
-        self._thread.run(asyncio.wait_for(self._original.wait_until(condition), timeout_s))
+        self._runner.run(asyncio.wait_for(self._original.wait_until(condition), timeout_s))
 
     def changed(self, timeout_s: float | None = None) -> None:
         """Returns after the next change. Raises TimeoutError after `timeout_s`."""
-        self._thread.run(asyncio.wait_for(self._original.changed(), timeout_s))
+        self._runner.run(asyncio.wait_for(self._original.changed(), timeout_s))
 
     def changes(self) -> Iterator[Self]:
         """Yields the book now and after each change. Changes between two iterations are combined."""
-        for _ in self._thread.iterate(self._original.changes()):
+        for _ in self._runner.iterate(self._original.changes()):
             yield self
 
 
@@ -289,12 +308,12 @@ class SyncSession(Blocking[Session]):
 
         Raises as `Session.send` does.
         """
-        answer = self._thread.call(lambda: self._original.send(command, wait_s=wait_s))
+        answer = self._runner.call(lambda: self._original.send(command, wait_s=wait_s))
 
         async def wait() -> Report:
             return await answer
 
-        return self._thread.start(wait())
+        return self._runner.start(wait())
 
 
 async def _off_loop(commands: Iterable[CommandLike]) -> AsyncIterator[CommandLike]:
@@ -338,9 +357,9 @@ class SyncClient(Blocking[RaftbookClient]):
 
     def close(self) -> None:
         """Closes all connections, feeds and sessions, and ends the thread. A second call does nothing."""
-        if self._thread.is_running:
-            self._thread.run(self._original.aclose())
-            self._thread.stop()
+        if self._runner.is_running:
+            self._runner.run(self._original.aclose())
+            self._runner.stop()
 
     def at(self, url: str) -> Self:
         """Returns a client for the node at `url` alone. It shares the connections of this client.
@@ -365,7 +384,7 @@ class SyncClient(Blocking[RaftbookClient]):
         """Submits any number of commands in order, as RaftbookClient.pipeline does, and yields their reports."""
         read = _off_loop(commands)
         reports = self._original.pipeline(read, window=window, batch=batch, stall_timeout_s=stall_timeout_s)
-        return self._thread.iterate(reports)
+        return self._runner.iterate(reports)
 
     cancel = blocking(RaftbookClient.cancel)
     cancel_all = blocking(RaftbookClient.cancel_all)
@@ -389,7 +408,7 @@ class SyncClient(Blocking[RaftbookClient]):
     candles = blocking(RaftbookClient.candles)
     fills = blocking(RaftbookClient.fills)
     ledger = blocking(RaftbookClient.ledger)
-    history = made_from(RaftbookClient.history, LoopThread.iterate)
+    history = made_from(RaftbookClient.history, Runner.iterate)
     instruments = blocking(RaftbookClient.instruments)
     account = blocking(RaftbookClient.account)
     assets = blocking(RaftbookClient.assets)

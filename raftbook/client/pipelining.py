@@ -37,12 +37,16 @@ class _Batch:
     reports: list[Report] = field(default_factory=list)
 
 
+def check_window(window: int, batch: int) -> None:
+    if not 1 <= batch <= window:
+        raise ValueError(f"batch: expected a number from 1 to window ({window}); got {batch}")
+
+
 class Pipeline:
     """Sends up to `batch` commands in a request, and has up to `window` in flight. See RaftbookClient.pipeline."""
 
     def __init__(self, client: Submitter, *, window: int, batch: int, stall_timeout_s: float) -> None:
-        if not 1 <= batch <= window:
-            raise ValueError(f"batch: expected a number from 1 to window ({window}); got {batch}")
+        check_window(window, batch)
         self._client = client
         self._batch = batch
         self._stall_timeout_s = stall_timeout_s

@@ -19,8 +19,8 @@ from raftbook.desk.caller import Caller
 from raftbook.desk.feeds.alarm import Alarm
 from raftbook.desk.mass_cancels import cancel_before, with_canceled
 from raftbook.desk.request import Answer, Request, refused
+from raftbook.desk.service import Service
 from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError, StorageFullError
-from raftbook.node.service import NodeService
 from raftbook.server.formats.problems import draining_problem
 from raftbook.vocabulary.commands import CancelAll, Command
 from raftbook.vocabulary.events import OrderEvent
@@ -35,13 +35,13 @@ _NEVER: Final = float("inf")
 _CancelAll: Final = CancelAll
 
 
-def check_not_draining(service: NodeService) -> None:
+def check_not_draining(service: Service) -> None:
     if service.draining:
         raise draining_problem()
 
 
 async def _prepare(
-    service: NodeService, caller: Caller, commands: Sequence[Submission], wait_s: float, when_joined: Callable[[], None]
+    service: Service, caller: Caller, commands: Sequence[Submission], wait_s: float, when_joined: Callable[[], None]
 ) -> tuple[float, dict[int, tuple[OrderEvent, ...]]]:
     """Waits until the node has joined, and cancels most orders of each `cancel_all` at the start of `commands`.
 
@@ -69,7 +69,7 @@ async def _prepare(
 
 
 async def _submit_together(
-    service: NodeService, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+    service: Service, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
 ) -> Sequence[Report]:
     """Very many commands are entered in parts, with commands of others between them.
 
@@ -121,7 +121,7 @@ class OrderEntry:
     together.
     """
 
-    def __init__(self, service: NodeService, caller: Caller, answer: Answer) -> None:
+    def __init__(self, service: Service, caller: Caller, answer: Answer) -> None:
         self._service = service
         self._caller = caller
         self._answer = answer
@@ -304,7 +304,7 @@ def wake(requests: Sequence[Request]) -> None:
 class RequestEntry:
     """The commands of all requests that wait for their reports. `nobody` is a caller without a key."""
 
-    def __init__(self, service: NodeService, nobody: Caller) -> None:
+    def __init__(self, service: Service, nobody: Caller) -> None:
         self._service = service
         self._shared = OrderEntry(service, nobody, wake)
 

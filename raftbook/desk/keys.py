@@ -13,8 +13,8 @@ from collections.abc import Callable
 from typing import Protocol
 
 from raftbook.desk.caller import Caller, JoiningCaller
+from raftbook.desk.service import Service
 from raftbook.engine.state.state import ApiKeys
-from raftbook.node.service import NodeService
 from raftbook.security.authentication import Authenticator, SignedClaim, unauthenticated
 from raftbook.vocabulary.records import KeyRecord
 
@@ -27,7 +27,7 @@ class KeyHolder(Protocol):
 
 
 class Keys:
-    def __init__(self, service: NodeService) -> None:
+    def __init__(self, service: Service) -> None:
         self._service = service
         self._authenticator = Authenticator(service.origin, self.find)
         self.current = self._authenticator.current

@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from raftbook.desk.service import Service
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import RaftbookError
-from raftbook.node.service import NodeService
 from raftbook.vocabulary.commands import CancelAll, CancelOrder
 from raftbook.vocabulary.events import MassCanceled, OrderEvent, Rejection
 from raftbook.vocabulary.execution import Report
@@ -42,7 +42,7 @@ def with_canceled(report: Report, canceled: tuple[OrderEvent, ...]) -> Report:
     return Report(report.origin, report.sequence, execution.replaced(events=(replace(last, detail=detail),)))
 
 
-async def cancel_before(service: NodeService, command: CancelAll, wait_s: float) -> tuple[OrderEvent, ...]:
+async def cancel_before(service: Service, command: CancelAll, wait_s: float) -> tuple[OrderEvent, ...]:
     """Before `command` is entered, cancels most of its orders one by one if there are many. Returns the events.
 
     Takes at most `wait_s` or PATIENCE_S, whichever is longer. The client waits `wait_s` for the report.

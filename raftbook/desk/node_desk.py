@@ -19,11 +19,11 @@ from raftbook.desk.mass_cancels import cancel_before
 from raftbook.desk.reads import Reads
 from raftbook.desk.report_warnings import ReportWarnings
 from raftbook.desk.request import Request, random_client_order_id
+from raftbook.desk.service import Service
 from raftbook.errors import BusyError, InvalidCommandError, RaftbookError
 from raftbook.feed import Channel, MarketChannel
 from raftbook.json_format import Admit, Conditions, admitted, command_from_fields
 from raftbook.json_format.decimals import Decimals, ExchangeDecimals
-from raftbook.node.service import NodeService
 from raftbook.security.hmac_secrets import read_master
 from raftbook.vocabulary.commands import CancelAll, Command
 from raftbook.vocabulary.execution import Report
@@ -34,7 +34,7 @@ _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
 
 
 class NodeDesk(Desk):
-    def __init__(self, service: NodeService) -> None:
+    def __init__(self, service: Service) -> None:
         config = service.config
         keys = Keys(service) if config.security.require_keys else None
         current = None if keys is None else keys.current
@@ -118,7 +118,7 @@ class NodeDesk(Desk):
 
 
 class NodeVisit(Visit):
-    def __init__(self, desk: NodeDesk, service: NodeService, caller: Caller, client: Client) -> None:
+    def __init__(self, desk: NodeDesk, service: Service, caller: Caller, client: Client) -> None:
         super().__init__(desk, caller, client)
         self._desk = desk
         self._service = service

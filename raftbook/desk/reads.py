@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from raftbook.config.cluster import Config
 from raftbook.feed import Feed
-from raftbook.node.history_keeper import HistoryKeeper
+from raftbook.history.questions import Question
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import Report
+
+_AnswerT = TypeVar("_AnswerT")
+
+
+class History(Protocol):
+    """See HistoryKeeper."""
+
+    @property
+    def fault(self) -> str | None: ...
+    async def ask(self, question: Question, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT: ...
 
 
 class Reads(Protocol):
@@ -21,7 +31,7 @@ class Reads(Protocol):
     @property
     def feed(self) -> Feed: ...
     @property
-    def history(self) -> HistoryKeeper: ...
+    def history(self) -> History: ...
     @property
     def log_time_now(self) -> int: ...
     @property

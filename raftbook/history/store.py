@@ -263,13 +263,17 @@ class Store:
         """The digest chain at `index`. Empty if it is not known."""
         return self._state.digest
 
+    @property
+    def is_in_memory(self) -> bool:
+        return self._path == ":memory:"
+
     def close(self) -> None:
         self._connection.close()
 
     def connect(self) -> Reader:
         """The history as it is now, whatever comes in later. A store in memory has only one connection for all."""
         newest, has_large_blocks = self._postings(), not self.is_converted
-        if self._path == ":memory:":
+        if self.is_in_memory:
             return Reader(self._connection, self.extent, newest, has_large_blocks)
         connection = sqlite3.connect(f"file:{quote(self._path)}?mode=ro", uri=True, isolation_level=None)
         try:

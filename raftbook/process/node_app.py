@@ -7,10 +7,10 @@ from collections.abc import Callable
 from functools import partial
 
 from raftbook.desk.node_desk import NodeDesk
+from raftbook.desk.service import Node
 from raftbook.doors.binance.door import binance_door
 from raftbook.doors.callers import admit
 from raftbook.doors.v1.door import door_of_node
-from raftbook.node.service import NodeService
 from raftbook.server.entrance import Entrance
 from raftbook.server.figures import RequestCounts, ServerFigures
 from raftbook.server.origins import AllowedOrigins
@@ -20,7 +20,7 @@ from raftbook.server.server import BoundedServer
 class NodeApp(Entrance):
     """It runs in the loop of `service`. `server` returns the figures of the server that runs it."""
 
-    def __init__(self, service: NodeService, server: Callable[[], ServerFigures] = ServerFigures) -> None:
+    def __init__(self, service: Node, server: Callable[[], ServerFigures] = ServerFigures) -> None:
         config, counts = service.config, RequestCounts()
         self.desk = desk = NodeDesk(service)
         doors = [binance_door(desk)] if config.binance.enabled else []
@@ -30,5 +30,5 @@ class NodeApp(Entrance):
         super().__init__(doors, partial(admit, desk), origins, counts, config.security.trusted_proxies)
 
 
-def server_of(service: NodeService, tls: ssl.SSLContext | None = None) -> BoundedServer:
+def server_of(service: Node, tls: ssl.SSLContext | None = None) -> BoundedServer:
     return BoundedServer(partial(NodeApp, service), service.config.limits, tls=tls)

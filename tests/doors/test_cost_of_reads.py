@@ -16,11 +16,11 @@ from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
 from raftbook.json_format import command_from_json, dumps
+from raftbook.memory.history import MemoryHistory
 from raftbook.vocabulary.types import Role
 from tests.binance.signing import Trader
 from tests.engine.script_commands import parse_command
 from tests.support.api_keys import creation_of, key_of
-from tests.support.direct_history import answered
 from tests.support.memory_node import ORIGIN, MemoryNode
 from tests.support.money import SPOT
 from tests.support.sample_orders import order, sell
@@ -140,7 +140,7 @@ def counted(works: dict[str, Work], name: str):
 
     def on_call(frame, _event, _argument):
         nonlocal history_calls
-        if frame.f_code is answered.__code__:
+        if frame.f_code is MemoryHistory.ask.__code__:
             history_calls += 1
             return until_answered
         return on_line if frame.f_globals.get("__name__", "").startswith(COUNTED_MODULES) else None

@@ -34,13 +34,14 @@ from raftbook.history.questions import (
 )
 from raftbook.history.store import Store, decompress
 from raftbook.market_data.candles import without_details
+from raftbook.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import OrderState, Trade, TransferEvent
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side, TransferType
 from tests.history.earlier_file import OPENING, write_earlier_file
 from tests.history.played import ACCOUNTS, START_NS, SYMBOLS, Played
-from tests.support.direct_history import answer_of, answered
+from tests.support.direct_history import answered
 
 ENTRIES = 300
 ENDED = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)

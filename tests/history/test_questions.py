@@ -34,12 +34,13 @@ from raftbook.history.questions import (
 from raftbook.history.selection import items_of
 from raftbook.history.store import Store, decompress
 from raftbook.market_data.candles import ALL_INTERVALS, CANDLE_INTERVALS, Candle
+from raftbook.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_FILLED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade
 from raftbook.vocabulary.types import DAY_NS, EventKind, OrderStatus, Reason, SelfTradePrevention, Side
 from tests.history.played import Played
-from tests.support.direct_history import answer_of, answered, take_in
+from tests.support.direct_history import answered, take_in
 
 MINUTE_NS = 60 * 10**9
 SMALL_BLOCK = 24

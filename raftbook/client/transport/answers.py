@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -31,6 +32,16 @@ class Answer(NamedTuple):
         """The time, in ns since the epoch, from which the answer may be out of date; None if it is up to date."""
         since = self.headers.get("Raftbook-Stale-Since")
         return None if since is None else int(since)
+
+
+def answer_of(url: str, status: int, headers: httpx.Headers, content: bytes) -> Answer:
+    """Raises ProblemError if the node refused, or if the server is not a raftbook node."""
+    if 200 <= status < 300:
+        with contextlib.suppress(msgspec.DecodeError):
+            document = msgspec.json.decode(content)
+            if isinstance(document, dict | list):
+                return Answer(url, document, headers)
+    raise refusal(url, status, content)
 
 
 def refusal(url: str, status: int, content: bytes) -> ProblemError:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
 import httpx
-import msgspec
 
-from raftbook.client.arguments import random_id
-from raftbook.client.transport.answers import Answer, refusal
+from raftbook.client.transport.answers import Answer, answer_of
+from raftbook.client.transport.ids import random_id
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
@@ -115,7 +113,7 @@ class HttpExchange:
         if response.status_code == 401 and self.authenticator.refused(url, response.headers):
             response = await self._authenticated(url, request, target, content or b"")
         self.authenticator.heard(url, response.headers)
-        return _answer(url, response)
+        return answer_of(url, response.status_code, response.headers, response.content)
 
     async def stream_headers(self, url: str, target: str) -> dict[str, str]:
         """The headers that authenticate a WebSocket handshake. Raises the errors of `request`."""
@@ -153,15 +151,6 @@ class HttpExchange:
         name = headers.get(CLUSTER_HEADER)
         if name is not None and self._cluster.setdefault(CLUSTER_HEADER, name) == name and CLUSTER_ID_HEADER in headers:
             self._cluster.setdefault(CLUSTER_ID_HEADER, headers[CLUSTER_ID_HEADER])
-
-
-def _answer(url: str, response: httpx.Response) -> Answer:
-    if response.is_success:
-        with contextlib.suppress(msgspec.DecodeError):
-            document = msgspec.json.decode(response.content)
-            if isinstance(document, dict | list):
-                return Answer(url, document, response.headers)
-    raise refusal(url, response.status_code, response.content)
 
 
 FAILOVER_TIMEOUT_S: Final = 3.0

@@ -166,13 +166,16 @@ class Streams:
         failures: list[RaftbookError] = []
         for url in self.nodes.round():
             try:
-                return await open_connection(self.http, url, self._encoding, wants_binary=self._wants_binary)
+                return await self._connect(url)
             except (UnreachableError, ProblemError) as error:
                 if not another_may_serve(error):
                     raise
                 failures.append(error)
             self.nodes.move_on(url)
         raise failure_of_all(failures)
+
+    async def _connect(self, url: str) -> StreamConnection:
+        return await open_connection(self.http, url, self._encoding, wants_binary=self._wants_binary)
 
 
 async def open_connection(

@@ -18,6 +18,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from raftbook.desk.node_desk import NodeDesk
+from raftbook.desk.service import Node
 from raftbook.doors.v1.http.accounts import AccountHandlers
 from raftbook.doors.v1.http.cluster import ClusterHandlers
 from raftbook.doors.v1.http.commands import command_routes
@@ -32,7 +33,6 @@ from raftbook.doors.v1.page import page_routes
 from raftbook.doors.v1.shards.endpoints import ShardHandlers
 from raftbook.doors.v1.stream.session import Stream
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.node.service import NodeService
 from raftbook.security.signing import LOG_TIME_HEADER
 from raftbook.server.entrance import Door
 from raftbook.server.formats.problems import problem_of, problem_response, unexpected
@@ -45,7 +45,7 @@ OPEN_PATHS: Final = ("/", "/assets/{name:path}", "/docs", "/docs/{name:path}", "
 Metrics = Callable[[], Iterable[Metric]]
 
 
-def door_of_node(desk: NodeDesk, service: NodeService, *sources: Metrics) -> Door:
+def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     """`sources` have further metrics of the process."""
     stream = Stream(desk)
     metrics = MetricsHandlers(

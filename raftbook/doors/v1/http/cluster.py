@@ -8,6 +8,7 @@ from msgspec.structs import asdict
 from starlette.requests import Request
 
 from raftbook.desk.node_desk import NodeDesk
+from raftbook.desk.service import Node
 from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import answers, problem_codes
 from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
@@ -16,7 +17,6 @@ from raftbook.errors import CertificateError, ProblemError
 from raftbook.json_format import answers as documents
 from raftbook.json_format import record_to_json
 from raftbook.maintenance.joining import Invitation, certificate_for, invitation
-from raftbook.node.service import NodeService
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.server.formats.slices import Items
 from raftbook.vocabulary.types import Role
@@ -41,7 +41,7 @@ _REQUEST: Final = Parameter(
 class ClusterHandlers(Handlers):
     """These are about the node itself, so they alone look past its desk."""
 
-    def __init__(self, desk: NodeDesk, service: NodeService) -> None:
+    def __init__(self, desk: NodeDesk, service: Node) -> None:
         super().__init__(desk)
         self._service = service
 

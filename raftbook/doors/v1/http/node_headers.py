@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 from starlette.types import ASGIApp, Scope
 
+from raftbook.desk.service import Node
 from raftbook.errors import NotReadyError, ProblemError
-from raftbook.node.service import NodeService
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
 from raftbook.server.formats.headers import header_of
 from raftbook.server.formats.problems import STALE_HEADER, problem_of
@@ -40,7 +40,7 @@ _MARKET_PATHS: Final = (
 """Answers about the node itself and its cluster are never out of date."""
 
 
-def with_node_headers(service: NodeService, app: ASGIApp) -> ASGIApp:
+def with_node_headers(service: Node, app: ASGIApp) -> ASGIApp:
     cluster = quote(service.config.cluster.name)
 
     def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
@@ -72,7 +72,7 @@ def with_node_headers(service: NodeService, app: ASGIApp) -> ASGIApp:
     return AnswerHeaders(Checked(app, check_cluster), tell_of_node)
 
 
-def _check_cluster_id(service: NodeService, expected_id: str, path: str) -> None:
+def _check_cluster_id(service: Node, expected_id: str, path: str) -> None:
     """A node that knows no id may belong to any cluster. So it answers only health and status requests."""
     cluster_id, expected_id = service.cluster_id, expected_id[:64]
     if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):

@@ -1,0 +1,9 @@
+"""The ids that the client gives to new orders and lists, so that it can send them again safely."""
+
+from __future__ import annotations
+
+import secrets
+
+
+def random_id() -> str:
+    return f"cl-{secrets.token_hex(12)}"
