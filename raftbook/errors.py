@@ -3,6 +3,7 @@
     RaftbookError
     ├── ConfigError             a configuration file, key or variable; the message names file, key and fix
     │   └── CertificateError    a certificate or its private key; the message names the command that mends it
+    ├── PriceFileError          a file of recorded prices that is missing, damaged or of an unknown form
     ├── AddressInUseError       another process listens on a configured address
     ├── StorageError            the node's own files
     │   ├── StorageFullError    no room is left, or so little that nothing new is taken
@@ -53,6 +54,10 @@ class ConfigError(RaftbookError):
 
 class CertificateError(ConfigError):
     code = "certificate_invalid"
+
+
+class PriceFileError(RaftbookError):
+    code = "price_file_invalid"
 
 
 class AddressInUseError(RaftbookError):

@@ -31,6 +31,7 @@ BY_PATH: Final = {
     "tests/history/test_process.py": "system",
     "tests/market_data/test_real_order_flow.py": "campaign",
     "tests/node/test_history_keeper.py": "system",
+    "tests/price_files/test_real_files.py": "campaign",
     "tests/process/test_runner.py": "system",
     "tests/replication/pysyncobj_faults/": "campaign",
     "tests/sharding/test_process.py": "system",

@@ -10,7 +10,18 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
+from raftbook.json_format.typed.spellings import field_named
 from raftbook.order_files.rows import DELIMITERS, plain_name
+
+TIME_NAMES: Final = (
+    "localtimestamp",  # Tardis sorts its rows by this one.
+    *("opentime", "timestamp", "unix", "unixtime", "unixtimestamp", "epoch", "datetime", "transacttime", "tradetime"),
+    *("time", "date", "timeopen", "starttime", "closetime", "snappedat", "ts", "t"),
+)
+"""Of columns with the time of a price. The first that a table has counts."""
+PRICE_NAMES: Final = ("price", "tradeprice", "lastprice", "last", "close", "closeprice", "closelast", "mid", "midprice")
+_UNIT: Final = re.compile(r"\(.*\)|\[.*\]|[ _](utc|gmt|[mun]?s|usdt?|eur)$", re.IGNORECASE)
+_SANDBOX: Final = "to trade against its prices, run `raftbook sandbox --prices FILE`"
 
 _KINDS_BY_NAMES: Final = {
     "candles": "open+high+low+close openprice+highprice+lowprice o+h+l+c",
@@ -29,6 +40,8 @@ _KINDS_BY_BEGINNING: Final = {
     b"DBN\x03": "a DBN file",
     b"\x28\xb5\x2f\xfd": "a Zstandard file",
 }
+_PLAYED: Final = ("candles", "a list of trades", "prices", "a Feather file", "a Parquet file")
+"""The beginnings of the kinds that the sandbox reads."""
 _BETWEEN_CELLS: Final = re.compile(f"[{DELIMITERS}]")
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?")
 _EPOCH_TIME: Final = re.compile(r"1[0-9]{9}([0-9]{3}){0,3}(\.[0-9]+)?")
@@ -36,13 +49,24 @@ _FEWEST_NUMBERS: Final = 3
 _CANDLE_PRICES: Final = 4
 
 
+def column_name(name: str) -> str:
+    """`time` for `Time (UTC)` and for `time_ms`."""
+    return plain_name(_UNIT.sub("", name))
+
+
+def has_sides(names: Iterable[str]) -> bool:
+    """Every table of orders has a column that says what to do."""
+    return any(field_named(name) in ("side", "op") for name in names)
+
+
 def refuse_binary(beginning: bytes) -> None:
     """Raises InvalidCommandError for the binary formats in which market data comes."""
     for mark, kind in _KINDS_BY_BEGINNING.items():
         if beginning.startswith(mark):
+            advice = f"; {_SANDBOX}" if kind in _PLAYED else ""
             raise InvalidCommandError(
                 f"this is {kind}, a format of market data such as candles and trades; raftbook reads orders from "
-                "tables, JSON and FIX logs"
+                f"tables, JSON and FIX logs{advice}"
             )
 
 
@@ -53,6 +77,10 @@ def refuse_by_names(names: Iterable[str]) -> None:
         for sign in signs.split():
             if all(name in written for name in sign.split("+")):
                 raise _refusal(kind, "it has " + ", ".join(repr(written[name]) for name in sign.split("+")))
+    columns = {column_name(name): name for name in written.values()}
+    time, price = ([columns[name] for name in wanted if name in columns] for wanted in (TIME_NAMES, PRICE_NAMES))
+    if time and price and not has_sides(written.values()):
+        raise _refusal("prices", f"it has {time[0]!r} and {price[0]!r}, but no side")
 
 
 def refuse_by_cells(cells: Sequence[str]) -> None:
@@ -60,6 +88,8 @@ def refuse_by_cells(cells: Sequence[str]) -> None:
     refuse_by_names(cells)
     numbers = [cell for cell in cells if _NUMBER.fullmatch(cell)]
     has_time = any(map(_EPOCH_TIME.fullmatch, numbers))
+    if len(cells) == len(numbers) == 2 and _EPOCH_TIME.fullmatch(cells[0]):
+        raise _refusal("prices", "its rows have a time and a number")
     if len(numbers) < _FEWEST_NUMBERS or not (has_time or len(numbers) >= len(cells) - 1):
         return
     prices = [float(cell) for cell in cells[1 : 1 + _CANDLE_PRICES] if _NUMBER.fullmatch(cell)]
@@ -77,6 +107,7 @@ def refuse_by_line(line: bytes) -> None:
 
 
 def _refusal(kind: str, evidence: str) -> InvalidCommandError:
+    advice = f"; {_SANDBOX}" if kind.startswith(_PLAYED) else ""
     return InvalidCommandError(
-        f"this file holds {kind}, not orders ({evidence}); such data describes a market and cannot be entered"
+        f"this file holds {kind}, not orders ({evidence}); such data describes a market and cannot be entered{advice}"
     )

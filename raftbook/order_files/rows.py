@@ -96,12 +96,15 @@ def names_columns(line: bytes) -> bool:
     return _known_names(text.split(_delimiter([text]))) >= _FEWEST_KNOWN_NAMES
 
 
-def sheet_of_text(text: bytes) -> Sheet:
+def decoded(text: bytes) -> str:
     try:
-        decoded = text.decode()
+        return text.decode()
     except UnicodeDecodeError:
-        decoded = text.decode("cp1252", errors="replace")  # What Excel on Windows saves as plain CSV.
-    lines = [f"{line}\n" for line in decoded.split("\n")]  # csv would join the lines of a cell without this.
+        return text.decode("cp1252", errors="replace")  # What Excel on Windows saves as plain CSV.
+
+
+def sheet_of_text(text: bytes) -> Sheet:
+    lines = [f"{line}\n" for line in decoded(text).split("\n")]  # csv would join the lines of a cell without this.
     delimiter = _delimiter(lines)
 
     def rows() -> Iterator[Row]:

@@ -15,9 +15,8 @@ from zipfile import BadZipFile, ZipFile
 from python_calamine import CalamineError, CalamineSheet, SheetTypeEnum, SheetVisibleEnum, load_workbook
 
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.typed.spellings import field_named
 from raftbook.order_files.lines import MAX_LINE_BYTES
-from raftbook.order_files.market_data import refuse_binary, refuse_by_cells, refuse_by_line
+from raftbook.order_files.market_data import has_sides, refuse_binary, refuse_by_cells, refuse_by_line
 from raftbook.order_files.rows import Row, Sheet, skipped
 from raftbook.order_files.unpacking import ZIP
 from raftbook.order_files.unseen import (
@@ -144,7 +143,7 @@ def _sheet_with_orders(visible: dict[str, Sheet], active: Callable[[], str], all
 def _has_orders(sheet: Sheet) -> bool:
     """A list of positions or prices has symbols and numbers too, but no side."""
     names = sheet.names()
-    return names is not None and any(field_named(name) in ("side", "op") for name in names.cells)
+    return names is not None and has_sides(names.cells)
 
 
 def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:

@@ -24,6 +24,10 @@ FILES = {
     "trades as arrays": (gzip.compress(b'[[1700000000000,"1",null,"sell",0.5,23.0]]'), "holds a list of trades"),
     "trades as objects": ('[{"id":1,"price":"4","qty":"1","isBuyerMaker":true}]', "holds a list of trades"),
     "trades as lines": ('{"trade_id":1,"symbol":"A","side":"buy","price":"4"}\n', "holds a list of trades"),
+    "prices": ("Time (UTC),Price\n2026-01-05,10\n", "holds prices"),
+    "prices with symbols": ("date,symbol,price\n2026-01-05,A,10\n", "holds prices"),
+    "prices without names": ("1700000000,90.5\n", "holds prices"),
+    "prices as lines": ('{"time":1700000000,"price":4}\n', "holds prices"),
     "quotes": ("symbol,size,bid_price,ask_price\nA,1,2,3\n", "holds quotes"),
     "levels of a book": ("995100,5,995000,7,995200,1,994900,2\n", "holds market data"),
     "an exchange": ('{\n"serverTime": 1,\n"symbols": [{}]\n}', "holds the description of an exchange"),
@@ -39,6 +43,8 @@ def test_it_is_refused_as_what_it_is(name, is_live):
     with pytest.raises(InvalidCommandError, match=words) as refusal:
         read(data, is_live=is_live, symbol="ACME")
     assert not any(advice in str(refusal.value) for advice in ("delete", "column names", "save", "unpack"))
+    has_prices = name not in ("quotes", "levels of a book", "an exchange")
+    assert ("`raftbook sandbox --prices FILE`" in str(refusal.value)) == has_prices
 
 
 def test_a_zip_of_orders_is_to_be_unpacked():

@@ -1,0 +1,52 @@
+"""Rows as a file has them, some thousand at a time. Work on whole columns is several times as fast as on rows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+_MOST_SHOWN: Final = 40
+
+
+class Batch(NamedTuple):
+    """`numbers` are those of the lines in a text. Other files have no `delimiter`, and count their rows.
+
+    A cell is text, or a value of JSON, Arrow or a workbook. `may_be_cut`: no line feed ends the last row.
+    """
+
+    numbers: Sequence[int]
+    rows: Sequence[Sequence[Any]]
+    delimiter: str = ""
+    may_be_cut: bool = False
+
+    def fault(self, index: int, sentence: str) -> FaultError:
+        return FaultError(sentence, f"{'line' if self.delimiter else 'row'} {self.numbers[index]}")
+
+    def part(self, start: int) -> Batch:
+        return self._replace(numbers=self.numbers[start:], rows=self.rows[start:])
+
+
+class FaultError(Exception):
+    """What is wrong with a file. `place` is a line or a row, or empty for the whole file."""
+
+    def __init__(self, sentence: str, place: str = "") -> None:
+        super().__init__(sentence)
+        self.place = place
+
+
+def unknown_form() -> FaultError:
+    return FaultError(
+        "this is not a file of prices; raftbook reads the candles and trades of Binance, freqtrade, Kraken and Tardis, "
+        "and tables with the columns time,open,high,low,close or time,price"
+    )
+
+
+def text_of(cell: object) -> str:
+    # An apostrophe in front keeps spreadsheets from taking text for a number.
+    return "" if cell is None else str(cell).strip().removeprefix("'")
+
+
+def shown(cell: object) -> str:
+    """A cell in a message."""
+    text = text_of(cell)
+    return repr(text[:_MOST_SHOWN] + "…" * (len(text) > _MOST_SHOWN)) if text else "empty"
