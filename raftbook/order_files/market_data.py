@@ -45,6 +45,7 @@ _PLAYED: Final = ("candles", "a list of trades", "prices", "a Feather file", "a 
 _BETWEEN_CELLS: Final = re.compile(f"[{DELIMITERS}]")
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?")
 _EPOCH_TIME: Final = re.compile(r"1[0-9]{9}([0-9]{3}){0,3}(\.[0-9]+)?")
+_TIME: Final = re.compile(rf"{_EPOCH_TIME.pattern}|[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}.*")
 _FEWEST_NUMBERS: Final = 3
 _CANDLE_PRICES: Final = 4
 
@@ -57,6 +58,12 @@ def column_name(name: str) -> str:
 def has_sides(names: Iterable[str]) -> bool:
     """Every table of orders has a column that says what to do."""
     return any(field_named(name) in ("side", "op") for name in names)
+
+
+def advice_on_prices(names: Iterable[str]) -> str:
+    """The end of a refusal. Empty unless these columns have a time and a price."""
+    columns = set(map(column_name, names))
+    return "" if columns.isdisjoint(TIME_NAMES) or columns.isdisjoint(PRICE_NAMES) else f"; {_SANDBOX}"
 
 
 def refuse_binary(beginning: bytes) -> None:
@@ -77,10 +84,8 @@ def refuse_by_names(names: Iterable[str]) -> None:
         for sign in signs.split():
             if all(name in written for name in sign.split("+")):
                 raise _refusal(kind, "it has " + ", ".join(repr(written[name]) for name in sign.split("+")))
-    columns = {column_name(name): name for name in written.values()}
-    time, price = ([columns[name] for name in wanted if name in columns] for wanted in (TIME_NAMES, PRICE_NAMES))
-    if time and price and not has_sides(written.values()):
-        raise _refusal("prices", f"it has {time[0]!r} and {price[0]!r}, but no side")
+    if advice_on_prices(written.values()) and not has_sides(written.values()):
+        raise _refusal("prices", "it has a time and a price, but no side")
 
 
 def refuse_by_cells(cells: Sequence[str]) -> None:
@@ -88,7 +93,7 @@ def refuse_by_cells(cells: Sequence[str]) -> None:
     refuse_by_names(cells)
     numbers = [cell for cell in cells if _NUMBER.fullmatch(cell)]
     has_time = any(map(_EPOCH_TIME.fullmatch, numbers))
-    if len(cells) == len(numbers) == 2 and _EPOCH_TIME.fullmatch(cells[0]):
+    if len(numbers) < _FEWEST_NUMBERS and cells[1:] and set(cells[1:]) <= set(numbers) and _TIME.fullmatch(cells[0]):
         raise _refusal("prices", "its rows have a time and a number")
     if len(numbers) < _FEWEST_NUMBERS or not (has_time or len(numbers) >= len(cells) - 1):
         return

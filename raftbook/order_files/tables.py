@@ -18,7 +18,7 @@ from raftbook.json_format.typed.iso_times import parse_time
 from raftbook.json_format.typed.spellings import INTEGERS, NUMBERS, field_named, value_of
 from raftbook.json_format.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, shown_mark
 from raftbook.order_files.lines import Line, command_line
-from raftbook.order_files.market_data import refuse_by_names
+from raftbook.order_files.market_data import advice_on_prices, refuse_by_names
 from raftbook.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old
 from raftbook.order_files.rows import ERROR_TEXT, Row, Sheet, cell_name, error_fault, lines_named, plain_name, skipped
 from raftbook.order_files.split_numbers import SplitNumbers
@@ -198,7 +198,7 @@ class Table:
                         "remove such rows, and write each list as JSON"
                     )
                 elif COLUMNS_OF_RECORDS.fullmatch(plain_name(name)):
-                    raise _refusal_of_records(f"it has the column {name!r}")
+                    raise _refusal_of_records(f"it has the column {name!r}", self._names)
                 else:
                     unknown.append(repr(name) if name else f"without a name (cell {cell_name(place, row.number)})")
         if unknown:
@@ -217,7 +217,8 @@ class Table:
         """Advice on columns would turn a record of the past into new orders."""
         for row in self._orders():
             if sign := self._ended_status(row) or self._old_date(row):
-                raise _refusal_of_records(f"line {row.number} has {sign!r}, and some columns are not those of orders")
+                evidence = f"line {row.number} has {sign!r}, and some columns are not those of orders"
+                raise _refusal_of_records(evidence, self._names)
 
     def _skip_labels(self) -> None:
         """At Interactive Brokers, `OrderRef` is free text that a basket repeats. Elsewhere it is the order's id."""
@@ -285,9 +286,10 @@ def _is_plainly_thousands(text: str, delimiter: str) -> bool:
     return "," in text and text[-1].isdecimal() and (delimiter == "," or text.startswith(("$", "£", "¥")))
 
 
-def _refusal_of_records(evidence: str) -> InvalidCommandError:
+def _refusal_of_records(evidence: str, names: list[str]) -> InvalidCommandError:
     return InvalidCommandError(
         f"this file looks like a record of trades or of past orders ({evidence}); such a record cannot be entered"
+        + advice_on_prices(names)
     )
 
 

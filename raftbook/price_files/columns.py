@@ -38,7 +38,9 @@ def find_columns(head: Batch) -> tuple[Columns, int]:
     may_lack_names = True
     for at, (index, cells) in enumerate(rows):
         below = [row for _, row in rows[at + 1 : at + 4]] + [[""]] * 3
-        if may_lack_names and (columns := _by_shape(cells)):
+        # If the first row is damaged, the second one shows the shape, and the message can name the cell.
+        is_values = cells[0][:1].isdigit() or looks_like_time(cells[0])
+        if may_lack_names and is_values and (columns := _by_shape(cells) or _by_shape(below[0])):
             return columns, index
         if (cells[0], below[0][0]) == ("Price", "Ticker") and below[1][0] in ("Date", "Datetime"):
             # yfinance writes three rows of names.
@@ -52,7 +54,7 @@ def find_columns(head: Batch) -> tuple[Columns, int]:
         if columns:
             return columns, last + 1
         # Below unknown names, or below a damaged row, the shape tells nothing.
-        may_lack_names &= cells[0].startswith("#") or not (any(cells[1:]) or cells[0][:1].isdigit())
+        may_lack_names &= cells[0].startswith("#") or not (any(cells[1:]) or is_values)
     raise unknown_form()
 
 
@@ -92,7 +94,7 @@ def _by_names(cells: list[str], first_row: list[str]) -> Columns | None:
 
 
 def _by_shape(cells: list[str]) -> Columns | None:
-    width = max(place for place, cell in enumerate(cells) if cell) + 1
+    width = max((place for place, cell in enumerate(cells) if cell), default=0) + 1
     numbers = next((place for place, cell in enumerate(cells[1:width]) if not _NUMBER.fullmatch(cell)), width - 1)
     """How many follow the first cell."""
     after = cells[numbers + 1].casefold() if numbers + 1 < width else ""
@@ -100,10 +102,11 @@ def _by_shape(cells: list[str]) -> Columns | None:
         return Columns((numbers,), (1,))
     if not looks_like_time(cells[0]):
         return None
-    if width == 7 and cells[3] in ("buy", "sell") and _NUMBER.fullmatch(cells[4]):  # freqtrade's trades.
+    if width == 7 and cells[3].casefold() in ("buy", "sell") and _NUMBER.fullmatch(cells[4]):  # freqtrade's trades.
         return Columns((0,), (4,))
     if numbers >= len(CANDLE):  # Binance's klines have 12 columns, Kraken's 7 and freqtrade's 6.
         return Columns((0,), (1, 2, 3, 4), 6 if width == 12 else None)
-    if numbers in (1, 2) and after in ("", "b", "s", "buy", "sell"):  # Kraken's trades have a quantity.
+    # Kraken's trades have a quantity, and newer ones a side.
+    if (width in (2, 3) and numbers == width - 1) or (numbers == 2 and after in ("b", "s")):
         return Columns((0,), (1,))
     return None

@@ -53,6 +53,14 @@ def test_the_error_of_a_cell_is_not_hidden_like_a_secret(error, tmp_path):
     assert f"cell E2 (column 'account') holds the error {error}; correct it; nothing was submitted" in result.stderr
 
 
+def test_a_file_of_prices_names_the_sandbox(tmp_path):
+    file = tmp_path / "BTCUSDT.csv"
+    file.write_text("time,symbol,price\n2021-05-19 00:00,BTCUSDT,42849.78\n")
+    result = CliRunner().invoke(app, ["submit", "--file", str(file)])
+    assert result.exit_code == 2
+    assert "`raftbook sandbox --prices FILE`; nothing was submitted" in result.stderr
+
+
 class TestIds:
     def test_are_the_same_whenever_the_file_is_read(self):
         text = text_of(ORDER, OTHER, ORDER)

@@ -27,6 +27,8 @@ FILES = {
     "prices": ("Time (UTC),Price\n2026-01-05,10\n", "holds prices"),
     "prices with symbols": ("date,symbol,price\n2026-01-05,A,10\n", "holds prices"),
     "prices without names": ("1700000000,90.5\n", "holds prices"),
+    "prices by date": ("2026-01-05 10:00,90.5\n", "holds prices"),
+    "a record": ("timestamp,side,price,amount\n1700000000,buy,5,1\n", "a record of trades"),
     "prices as lines": ('{"time":1700000000,"price":4}\n', "holds prices"),
     "quotes": ("symbol,size,bid_price,ask_price\nA,1,2,3\n", "holds quotes"),
     "levels of a book": ("995100,5,995000,7,995200,1,994900,2\n", "holds market data"),
