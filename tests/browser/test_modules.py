@@ -13,6 +13,7 @@ import pytest
 import pytest_asyncio
 
 from raftbook.doors.v1.page import load_assets
+from raftbook.market_data.candles import CANDLE_INTERVALS, SECOND_NS
 from raftbook.security import signing
 from raftbook.vocabulary.types import Role
 
@@ -29,7 +30,7 @@ BIG = "(_, value) => (typeof value === 'bigint' ? `${value}n` : value)"
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def blank(cluster: LocalCluster, browser: Browser) -> AsyncIterator[Page]:
     """A page of a node's origin on which nothing runs, so that its modules can be imported."""
-    context = await browser.new_context()
+    context = await browser.new_context(timezone_id="America/New_York")
     page = await context.new_page()
     await page.goto(f"{cluster.url('n1')}/assets/vendor/inter.LICENSE.txt")
     yield page
@@ -111,7 +112,7 @@ async def test_numbers_for_people(blank: Page):
              format.showTime(1795384989500000000),
              format.toJson({op: "new", expire_time: 1795300000123456789n, price: undefined, post_only: true})]""",
     )
-    assert told == ["1.23M", "9,999", "45.67K", "+0.74%", "\u22120.50%", None, "22:03:09",
+    assert told == ["1.23M", "9,999", "45.67K", "+0.74%", "\u22120.50%", None, "17:03:09",
                     '{"op":"new","expire_time":1795300000123456789,"post_only":true}']  # fmt: skip
 
 
@@ -253,6 +254,29 @@ async def test_candles_go_on_from_the_trades_behind_those_that_were_counted(blan
         False, True, True, True, True,
         [[0, "100n", "120n", "80n", "80n", "3000n"], [60, "81n", "81n", "81n", "81n", "500n"],
          [300, "85n", "85n", "85n", "85n", "500n"]],
+    ]  # fmt: skip
+
+
+async def test_the_page_has_every_interval_of_a_node_and_begins_its_candles_at_the_same_times(blank: Page):
+    rng = random.Random(5)
+    times = [rng.randrange(1_700_000_000, 1_900_000_000) for _ in range(50)]
+    code = """const { INTERVALS, startOf } = candle_history;
+      return Object.fromEntries(INTERVALS.map((name) => [name, argument.map((time) => startOf(name, time))]))"""
+    assert await run(blank, "candle_history", code, times) == {
+        name: [interval.start_of(each * SECOND_NS) // SECOND_NS for each in times]
+        for name, interval in CANDLE_INTERVALS.items()
+    }
+
+
+async def test_the_axis_has_local_times_also_when_summer_time_ends_and_days_keep_their_date(blank: Page):
+    code = """const now = Date.parse("2026-11-02T12:00Z");
+      const [hours, days] = [3600, 86400].map((length) => new time_axis.TimeAxis(length, now));
+      const place = (axis, text) => axis.place(Date.parse(text) / 1000);
+      const night = ["04", "05", "06", "07"].map((hour) => place(hours, `2026-11-01T${hour}:00Z`));
+      return [night.map((each) => hours.mark(each, 3)), night.map((each) => each - night[0]), hours.label(night[0]),
+        place(hours, "2026-11-02T05:00Z") % 86400, days.label(place(days, "2026-11-02T00:00Z"))]"""
+    assert await run(blank, "time_axis", code) == [
+        ["00:00", "01:00", "01:00", "02:00"], [0, 3600, 7200, 10800], "Nov 1, 2026, 00:00", 0, "Nov 2, 2026"
     ]  # fmt: skip
 
 
@@ -649,6 +673,21 @@ async def test_what_can_be_sold_is_whole_lots(blank: Page):
         blank, "funds", f"{COSTS} return [150_000_000n, 1_200_000n, 499_999n].map((units) => costs.sells(units))"
     )
     assert told == ["1500n", "10n", "0n"]
+
+
+async def test_an_account_is_valued_through_the_fewest_markets_and_an_asset_without_a_price_is_named(blank: Page):
+    prices = [("ETH", "BTC", "0.05"), ("BTC", "USD", "60000.00"), ("ETH", "USD", "2999"), ("USD", "JPY", "150")]
+    prices += [("SOL", "BTC", "0.002"), ("GOLD", "CHF", "2000")]
+    has = {"USD": "-10.50", "BTC": "0.5", "ETH": "2", "JPY": "300", "SOL": "1", "GOLD": "1", "CHF": "0.00"}
+    code = """const markets = argument[0].map(([base, quote, price]) => ({base, quote, price}));
+      const balances = Object.entries(argument[1]).map(([asset, balance]) => ({asset, balance}));
+      const { values, total, unpriced } = valuation.valueIn("USD", balances, markets, new Map([["USD", 2]]));
+      return [Object.fromEntries(values), total, unpriced]"""
+    assert await run(blank, "valuation", code, [prices, has]) == [
+        {"USD": "-1050n", "BTC": "3000000n", "ETH": "599800n", "JPY": "200n", "SOL": "12000n", "CHF": "0n"},
+        "3610950n",
+        ["GOLD"],
+    ]
 
 
 async def test_balances_are_those_of_the_last_message(blank: Page):

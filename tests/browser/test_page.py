@@ -58,6 +58,7 @@ async def test_an_order_of_one_nodes_page_shows_up_and_trades_on_anothers(pages:
         await expect(ladder_row(page, "asks", "100.25")).to_contain_text("5")
         await expect(page.locator("#chart-legend")).to_contain_text("C 100.25")
         await expect(page.locator("#stat-volume")).to_have_text("2")
+        await expect(page.locator(".ladder-head")).to_have_text("PriceQuantityTotal")  # ACME has no assets.
     await expect(seller.locator("#toasts")).to_contain_text("Sold 2 ACME")
     await expect(seller.locator("#order-rows tr").first).to_contain_text("2")
     await seller.click("#tab-fills")
@@ -133,7 +134,8 @@ async def test_the_slider_takes_a_part_of_what_is_free(pages: Pages):
     await seller.click("#submit")
     await expect(seller.locator("#last-report")).to_contain_text("In the book")
     await seller.click("#tab-balances")
-    await expect(seller.locator("#balance-rows tr")).to_have_text(["COIN50.005.0045.00"])
+    await expect(seller.locator("#balance-rows tr")).to_have_text(["COIN50.005.0045.00no price"])
+    await expect(seller.locator("#worth")).to_have_text("Value without COIN (no price)0.00 USD")
 
     # Half of 1,000 USD, with the fee, is enough for 4.995 COIN at 100.
     await expect(owner.locator("#ticket-free")).to_have_text("of 1,000.00 USD")
@@ -147,16 +149,18 @@ async def test_the_slider_takes_a_part_of_what_is_free(pages: Pages):
     # At the market, the order says what it spends.
     await owner.locator(".types").get_by_text("Market").click()
     await slide(owner, 25)
-    await expect(owner.locator("#submit-text")).to_have_text("Buy COINUSD for 250.00 USD")
+    await expect(owner.locator("#submit-text")).to_have_text("Buy COIN for 250.00 USD")
     await owner.evaluate("document.activeElement.blur()")
     await owner.keyboard.press("s")
-    await expect(owner.locator("#submit-text")).to_have_text("Sell 2.497 COINUSD at market")
+    await expect(owner.locator("#submit-text")).to_have_text("Sell 2.497 COIN at market")
     await owner.locator(".side.buy").click()
     await slide(owner, 25)
     await owner.click("#submit")
-    await expect(owner.locator("#last-report")).to_contain_text("Bought 2.497 COINUSD at 100.00")
+    await expect(owner.locator("#last-report")).to_contain_text("Bought 2.497 COIN at 100.00 USD")
     await owner.click("#tab-balances")
-    await expect(owner.locator("#balance-rows tr")).to_have_text(["COIN2.4970.002.497", "USD750.05030.00750.0503"])
+    rows = ["COIN2.4970.002.497249.70", "USD750.05030.00750.0503750.05"]
+    await expect(owner.locator("#balance-rows tr")).to_have_text(rows)
+    await expect(owner.locator("#worth")).to_have_text("Total value999.75 USD")
 
 
 async def test_the_ticket_tells_what_is_wrong_before_anything_is_sent(pages: Pages, http, cluster):

@@ -82,7 +82,7 @@ const ordersView = new OwnOrdersView(
   },
   instrumentOf,
 );
-const balancesView = new BalancesView();
+const balancesView = new BalancesView(api, instruments, assets);
 const startedTabs = startTabs();
 
 // --- Instruments -------------------------------------------------------------------------------------------------------
@@ -123,6 +123,7 @@ function withoutFees(error) {
 
 function showFunds() {
   if (instrument === null) return;
+  balancesView.showValuesFor(instrument);
   const [base, quote] = [instrument.baseAsset, instrument.quoteAsset].map((name) => ({ name, decimals: assets.get(name) }));
   const own = fees.get(instrument.symbol);
   ticket.showFunds(balances, own === undefined ? null : new Costs(instrument, base, quote, own));
@@ -143,6 +144,7 @@ async function keepInstruments() {
 function showInstrument(chosen) {
   instrument = chosen;
   marketList.show(chosen);
+  showAssetNames(chosen);
   history.replaceState(null, "", `#${encodeURIComponent(chosen.symbol)}`);
   if (bookFeed !== null) stream.unsubscribe(bookFeed);
   if (tradesFeed !== null) stream.unsubscribe(tradesFeed);
@@ -152,6 +154,14 @@ function showInstrument(chosen) {
   showFunds();
   ticket.show(chosen, book);
   ordersChanged();
+}
+
+/** Labels name their unit: Price (USDT). */
+function showAssetNames({ baseAsset, quoteAsset }) {
+  for (const label of document.querySelectorAll("[data-unit]")) {
+    const asset = label.dataset.unit === "base" ? baseAsset : quoteAsset;
+    setText(label, asset === null ? "" : ` (${asset})`);
+  }
 }
 
 function followBook() {
@@ -316,13 +326,15 @@ function addDecimals(symbol, one, other, sign) {
 function tellFill(fill) {
   if (fill.atEntry) return;
   const verb = fill.side === "buy" ? "Bought" : "Sold";
-  toast("good", `${verb} ${grouped(fill.quantity)} ${fill.symbol}`, `at ${grouped(fill.price)}`);
+  const traded = instruments.get(fill.symbol);
+  const price = grouped(fill.price);
+  toast("good", `${verb} ${grouped(fill.quantity)} ${traded?.goods ?? fill.symbol}`, `at ${traded?.withQuote(price) ?? price}`);
 }
 
 function tellEnd(order) {
   if (order.reason === "requested" || order.reason === "mass_cancel" || order.reason === "ioc" || order.reason === "fok") return;
   const verb = order.status === "expired" ? "Expired" : "Canceled";
-  toast("wait", `${verb}: ${describe(order)}`, inWords(order.reason));
+  toast("wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, inWords(order.reason));
 }
 
 function confirmCancelAll() {
@@ -406,6 +418,7 @@ const toggleTheme = startTheme(() => {
 byId("account").addEventListener("change", ({ target }) => showAccount(target.value.trim()));
 byId("account").addEventListener("keydown", (event) => event.key === "Enter" && event.target.blur());
 byId("connection").addEventListener("click", () => {
+  if (document.body.hasAttribute("data-single-node")) return;
   startedTabs.show("cluster");
   byId("cluster-title").scrollIntoView({ block: "nearest" });
 });
@@ -433,7 +446,15 @@ function toTicket(side) {
 
 const clusterView = new ClusterView(api, nodes, stream, (cluster, error) => {
   if (cluster === null) showProblem(error);
+  else showSingleNode(cluster.nodes.length === 1);
 });
+
+/** One node has nothing to compare. A badge takes the place of the cluster's panel. */
+function showSingleNode(isSingle) {
+  document.body.toggleAttribute("data-single-node", isSingle);
+  byId("single-node").hidden = !isSingle;
+  if (isSingle && document.body.dataset.tab === "cluster") startedTabs.show("chart");
+}
 
 showAccount(recentAccounts()[0] ?? "default");
 stream.start();

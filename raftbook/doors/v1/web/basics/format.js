@@ -91,9 +91,9 @@ export function toCoordinate(units, decimals) {
   return Number(formatUnits(units, decimals));
 }
 
-/** Nanoseconds since the epoch as the time of day in UTC, as the chart has it too, and the exchange's day. */
+/** Nanoseconds since the epoch as the time of day in the reader's time zone. */
 export function showTime(nanoseconds) {
-  return new Date(nanoseconds / 1e6).toISOString().slice(11, 19);
+  return new Date(nanoseconds / 1e6).toTimeString().slice(0, 8);
 }
 
 /** JSON in which a BigInt is an integer, as a time in nanoseconds must be: JSON.stringify knows no BigInt. */

@@ -2,20 +2,38 @@
 
 import { parseUnits } from "../basics/format.js";
 
-/** Length in seconds by name. */
-export const INTERVALS = { "1m": 60, "5m": 300, "1h": 3_600, "1d": 86_400 };
+const UNITS_S = { m: 60, h: 3_600, d: 86_400, w: 7 * 86_400, M: 31 * 86_400 };
+/** The epoch began on a Thursday, and weeks begin on Monday. */
+const FIRST_MONDAY_S = 4 * 86_400;
+
+/** All that a node serves (market_data/candles.py). */
+export const INTERVALS = ["1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w", "1M"];
+
+/** In seconds. For months it is that of the longest. */
+export function lengthOf(interval) {
+  return Number.parseInt(interval, 10) * UNITS_S[interval.at(-1)];
+}
+
+/** When the candle begins that a time is in, both in seconds since the epoch. */
+export function startOf(interval, seconds) {
+  if (interval === "1M") {
+    const date = new Date(seconds * 1_000);
+    return Date.UTC(date.getUTCFullYear(), date.getUTCMonth()) / 1_000;
+  }
+  return seconds - ((seconds - (interval === "1w" ? FIRST_MONDAY_S : 0)) % lengthOf(interval));
+}
 
 export class CandleHistory {
   /** Oldest first; `start` in seconds. */
   candles = [];
-  #length;
+  #interval;
   #instrument;
   #countedTo;
 
   /** `documents` are the candles of an answer, which counted the trades up to `logIndex`. */
   constructor(instrument, interval, documents, logIndex) {
     this.#instrument = instrument;
-    this.#length = INTERVALS[interval];
+    this.#interval = interval;
     this.#countedTo = logIndex;
     this.candles = documents.map((document) => this.#candle(document));
   }
@@ -43,8 +61,7 @@ export class CandleHistory {
   /** Adds a trade unless the answer had counted it. Returns the candle that changed, or null. */
   add(trade) {
     if (trade.logIndex <= this.#countedTo) return null;
-    const seconds = toSeconds(trade.timestamp);
-    const start = seconds - (seconds % this.#length);
+    const start = startOf(this.#interval, toSeconds(trade.timestamp));
     const last = this.last;
     if (last !== null && last.start === start) {
       if (trade.price > last.high) last.high = trade.price;

@@ -1,13 +1,16 @@
 // The price chart: candles and volume, drawn by TradingView's Lightweight Charts from a CandleHistory.
 
-import { CandleHistory, INTERVALS } from "./candle_history.js";
+import { CandleHistory, INTERVALS, lengthOf } from "./candle_history.js";
 import { byId, element, everyFrame, setText } from "../basics/dom.js";
-import { toCoordinate } from "../basics/format.js";
+import { grouped, toCoordinate } from "../basics/format.js";
 import { frameCandles } from "./framing.js";
 import { faded, palette } from "./palette.js";
 import { CandlestickSeries, createChart, HistogramSeries } from "../vendor/lightweight-charts-5.2.1.js";
+import { TimeAxis } from "./time_axis.js";
 import { addZoomButtons } from "./zoom.js";
 
+/** These have a button each, and the others are in a list. */
+const USUAL_INTERVALS = ["1m", "5m", "15m", "1h", "4h", "1d"];
 const CANDLES = 500;
 const SHOWN_CANDLES = 90;
 const FEWEST_SHOWN = 8;
@@ -20,6 +23,7 @@ export class PriceChart {
   #candles;
   #volume;
   #history = null;
+  #axis = null;
   #instrument = null;
   #early = [];
   #changed = false;
@@ -36,7 +40,7 @@ export class PriceChart {
     const holder = element("div");
     byId("chart").prepend(holder);
     // The page's policy forbids the style element of the library's logo. The link that its licence asks for is in index.html.
-    this.#chart = createChart(holder, { autoSize: true, layout: { attributionLogo: false }, timeScale: { timeVisible: true, rightOffset: 4, minBarSpacing: 2 } });
+    this.#chart = createChart(holder, { autoSize: true, layout: { attributionLogo: false }, timeScale: { rightOffset: 4, minBarSpacing: 2 } });
     this.#volume = this.#chart.addSeries(HistogramSeries, { priceScaleId: "", priceFormat: { type: "volume" }, lastValueVisible: false, priceLineVisible: false });
     this.#volume.priceScale().applyOptions({ scaleMargins: { top: 0.82, bottom: 0 } });
     this.#candles = this.#chart.addSeries(CandlestickSeries, { autoscaleInfoProvider: (original) => this.#frame(original()) });
@@ -60,12 +64,13 @@ export class PriceChart {
     this.#early = [];
     const asked = ++this.#asked;
     const minMove = toCoordinate(instrument.tick, instrument.priceDecimals);
-    this.#candles.applyOptions({ priceFormat: { type: "custom", minMove, formatter: (price) => price.toFixed(instrument.priceDecimals) } });
+    this.#candles.applyOptions({ priceFormat: { type: "custom", minMove, formatter: (price) => grouped(price.toFixed(instrument.priceDecimals)) } });
     const empty = byId("chart-empty");
     try {
       const { document, logIndex } = await this.#api.get(this.#target());
       if (asked !== this.#asked) return;
       this.#hasAll = false;
+      this.#axis = new TimeAxis(lengthOf(this.interval), Date.now());
       this.#history = new CandleHistory(instrument, this.interval, document.candles ?? document, logIndex);
       for (const trade of this.#early) this.#history.add(trade);
       this.#early = [];
@@ -122,21 +127,27 @@ export class PriceChart {
   }
 
   #makeIntervals() {
-    for (const name of Object.keys(INTERVALS)) {
-      const input = element("input", { type: "radio", name: "interval", value: name, checked: name === this.interval });
-      input.addEventListener("change", () => {
-        this.interval = name;
-        if (this.#instrument !== null) this.show(this.#instrument);
-      });
-      byId("intervals").append(element("label", {}, input, element("span", {}, name)));
-    }
+    const buttons = USUAL_INTERVALS.map((name) => element("input", { type: "radio", name: "interval", value: name, checked: name === this.interval }));
+    byId("intervals").append(...buttons.map((input) => element("label", {}, input, element("span", {}, input.value))));
+    const others = byId("other-intervals");
+    others.append(...INTERVALS.filter((name) => !USUAL_INTERVALS.includes(name)).map((name) => element("option", {}, name)));
+    byId("chart-head").addEventListener("change", ({ target }) => {
+      this.interval = target.value;
+      for (const input of buttons) input.checked = input === target;
+      if (target !== others) others.value = "";
+      if (this.#instrument !== null) this.show(this.#instrument);
+    });
   }
 
   #setAll() {
     if (this.#history === null) return;
+    const axis = this.#axis;
+    this.#chart.applyOptions({
+      localization: { timeFormatter: (place) => axis.label(place) },
+      timeScale: { timeVisible: axis.showsHours, secondsVisible: false, tickMarkFormatter: (place, type) => axis.mark(place, type) },
+    });
     this.#setData();
     this.#showEmpty();
-    this.#chart.timeScale().applyOptions({ secondsVisible: false });
     this.#zoom(null);
     this.#showLegend(null);
   }
@@ -197,17 +208,17 @@ export class PriceChart {
   #bar({ start, open, high, low, close }) {
     const decimals = this.#instrument.priceDecimals;
     const [o, h, l, c] = [open, high, low, close].map((units) => toCoordinate(units, decimals));
-    return { time: start, open: o, high: h, low: l, close: c };
+    return { time: this.#axis.place(start), open: o, high: h, low: l, close: c };
   }
 
   #volumeBar({ start, open, close, volume }) {
     const colour = close >= open ? this.#colours.buy : this.#colours.sell;
-    return { time: start, value: toCoordinate(volume, this.#instrument.quantityDecimals), color: faded(colour, 0.35) };
+    return { time: this.#axis.place(start), value: toCoordinate(volume, this.#instrument.quantityDecimals), color: faded(colour, 0.35) };
   }
 
   /** The prices of the candle under the pointer, or of the last one. */
   #showLegend(time) {
-    const candle = this.#history?.candles.findLast((each) => time === null || each.start === time) ?? null;
+    const candle = this.#history?.candles.findLast((each) => time === null || this.#axis.place(each.start) === time) ?? null;
     const legend = byId("chart-legend");
     if (candle === null) {
       legend.replaceChildren();

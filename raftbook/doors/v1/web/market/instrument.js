@@ -21,6 +21,16 @@ export class Instrument {
     this.buyerPaysInBase = document.fee_asset === "received";
   }
 
+  /** What is bought and sold: BTC, or the symbol where orders need no money. */
+  get goods() {
+    return this.baseAsset ?? this.symbol;
+  }
+
+  /** A price as text, with its asset if it has one: 60,000.00 USDT. */
+  withQuote(text) {
+    return this.quoteAsset === null ? text : `${text} ${this.quoteAsset}`;
+  }
+
   price(units) {
     return formatUnits(units, this.priceDecimals);
   }

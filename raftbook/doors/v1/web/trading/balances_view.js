@@ -1,14 +1,33 @@
-// The table of balances.
+// The table of balances, and the account's total value.
 
 import { byId, element, everyFrame, setText } from "../basics/dom.js";
 import { shorter } from "./funds.js";
-import { grouped } from "../basics/format.js";
+import { grouped, showUnits } from "../basics/format.js";
+import { valueIn } from "./valuation.js";
+
+const PRICES_INTERVAL_MS = 2_000;
+/** A value has two decimals, and more while it has fewer digits than this. */
+const VALUE_DIGITS = 6;
+const MOST_NAMED = 3;
 
 export class BalancesView {
   #balances = null;
+  /** The asset in which values are shown; null while none is known. */
+  #target = null;
+  /** As in GET /v1/tickers; null before the first answer. */
+  #tickers = null;
+  #isLoading = false;
+  #api;
+  #instruments;
+  #assets;
 
-  constructor() {
+  /** `instruments` is a Map by symbol, and `assets` has the decimals by name. */
+  constructor(api, instruments, assets) {
+    this.#api = api;
+    this.#instruments = instruments;
+    this.#assets = assets;
     this.render = everyFrame(() => this.#render());
+    setInterval(() => this.#loadPrices(), PRICES_INTERVAL_MS);
   }
 
   show(balances) {
@@ -16,12 +35,32 @@ export class BalancesView {
     this.render();
   }
 
+  /** Values are in the quote asset of the market that the page shows, or else of the first market that has one. */
+  showValuesFor(instrument) {
+    this.#target = [instrument, ...this.#instruments.values()].find(({ quoteAsset }) => this.#assets.has(quoteAsset))?.quoteAsset ?? null;
+    this.render();
+  }
+
+  async #loadPrices() {
+    if (this.#isLoading || this.#target === null || this.#balances.all.length === 0 || document.hidden) return;
+    this.#isLoading = true;
+    // Without an answer the last prices stay; the top bar tells about the connection.
+    const answer = await this.#api.get("/v1/tickers").catch(() => null);
+    this.#isLoading = false;
+    if (answer === null) return;
+    this.#tickers = answer.document.tickers;
+    this.render();
+  }
+
   #render() {
     if (this.#balances === null) return;
+    if (this.#tickers === null) this.#loadPrices();
     const { all, position, problem } = this.#balances;
     const empty = byId("balances-empty");
     empty.hidden = all.length > 0;
     setText(empty, problem ?? (position === null ? "Loading …" : "This account has no money"));
+    const worth = this.#tickers === null || all.length === 0 ? null : valueIn(this.#target, all, this.#markets(), this.#assets);
+    const valueOf = (asset) => (worth === null ? "–" : worth.values.has(asset) ? this.#showValue(worth.values.get(asset)) : "no price");
     byId("balance-rows").replaceChildren(
       ...all.map((balance) =>
         element(
@@ -29,8 +68,35 @@ export class BalancesView {
           {},
           element("td", {}, element("b", {}, balance.asset)),
           ...["balance", "held", "free"].map((name) => element("td", { class: "number" }, shorter(grouped(balance[name])))),
+          element("td", { class: "number" }, valueOf(balance.asset)),
         ),
       ),
     );
+    setText(byId("value-title"), this.#target === null ? "Value" : `Value (${this.#target})`);
+    for (const shown of document.querySelectorAll(".worth")) {
+      shown.hidden = worth === null;
+      if (worth === null) continue;
+      setText(shown.querySelector("dt"), totalLabel(worth.unpriced));
+      setText(shown.querySelector("dd"), `${this.#showValue(worth.total)} ${this.#target}`);
+    }
   }
+
+  /** The markets with assets that have traded. */
+  #markets() {
+    return this.#tickers.flatMap(({ symbol, last_price: price }) => {
+      const { baseAsset: base = null, quoteAsset: quote } = this.#instruments.get(symbol) ?? {};
+      return base === null || price === undefined ? [] : [{ base, quote, price }];
+    });
+  }
+
+  #showValue(units) {
+    const decimals = this.#assets.get(this.#target);
+    const cut = Math.max(0, Math.min(decimals - 2, String(units).replace("-", "").length - VALUE_DIGITS));
+    return shorter(showUnits(units / 10n ** BigInt(cut), decimals - cut));
+  }
+}
+
+function totalLabel(unpriced) {
+  if (unpriced.length === 0) return "Total value";
+  return `Value without ${unpriced.length > MOST_NAMED ? `${unpriced.length} assets` : unpriced.join(", ")} (no price)`;
 }

@@ -26,12 +26,12 @@ export class Commands {
   async enter(command, exits = []) {
     const id = `page-${crypto.randomUUID().replaceAll("-", "").slice(0, 24)}`;
     const named = exits.length === 0 ? { ...command, client_order_id: id } : listOf(command, exits, id);
-    this.#tell("wait", "Sending …", `${describe(command)}.`);
+    this.#tell("wait", "Sending …", `${this.#describe(command)}.`);
     const answer = await this.#submit({ ...named, account: this.#account() }, this.#tell);
     if (answer === null) return;
     const { report, node, elapsedMs, sent } = answer;
     if (report.status === "rejected") {
-      this.#tell("bad", "Rejected", `${describe(command)}. ${inWords(report.reason, report.detail)}${warningOf(report)}`);
+      this.#tell("bad", "Rejected", `${this.#describe(command)}. ${inWords(report.reason, report.detail)}${warningOf(report)}`);
     } else {
       const [kind, title, text] = outcomeOf(report, command, this.#instrumentOf(command.symbol));
       const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
@@ -47,7 +47,7 @@ export class Commands {
     const { report, sent } = answer;
     // The rejection carries the order as it stands. An earlier copy of this command may have canceled it.
     if (report.status === "accepted" || (sent > 1 && report.order?.status === "canceled")) {
-      toast("plain", report.events.length > 1 ? "Canceled with its list" : "Canceled", describe(order));
+      toast("plain", report.events.length > 1 ? "Canceled with its list" : "Canceled", this.#describe(order));
     } else {
       toast("bad", "Not canceled", reasonOf(report, order));
     }
@@ -84,10 +84,14 @@ export class Commands {
       toast("bad", "Not changed", reasonOf(answer.report, order) + warningOf(answer.report));
       return false;
     }
-    const changed = describe({ ...order, ...change });
+    const changed = describe({ ...order, ...change }, instrument);
     if (answer.report.warning === undefined) toast("good", "Changed", changed);
     else toast("wait", "Changed", `${changed}.${warningOf(answer.report)}`, { stays: true });
     return true;
+  }
+
+  #describe(order) {
+    return describe(order, this.#instrumentOf(order.symbol));
   }
 
   /** The answer, or null without a definite one; then `tell(kind, title, text)` says so. */
@@ -133,7 +137,7 @@ function reasonOf(report, { account, order_id: id }) {
 /** [kind, title, text] of an accepted order as it stands. */
 function outcomeOf(report, command, instrument) {
   const order = report.orders?.[0] ?? report.order;
-  const asked = `${describe(command)}.`;
+  const asked = `${describe(command, instrument)}.`;
   const traded = order === null ? null : tradedText(order, report.events, instrument);
   const ended = report.events.findLast((event) => event.event === "order_canceled" && event.order_id === order?.order_id);
   const why = ended === undefined ? "" : ` ${inWords(ended.reason)}`;
@@ -160,5 +164,5 @@ function tradedText(order, events, instrument) {
   const trades = events.filter((event) => [event.maker_order_id, event.taker_order_id].includes(order.order_id));
   const prices = new Set(trades.map((trade) => trade.price));
   const at = prices.size === 1 ? "at" : "at an average price of";
-  return `${order.side === "buy" ? "Bought" : "Sold"} ${quantity} ${order.symbol} ${at} ${instrument.showPrice(average)}.`;
+  return `${order.side === "buy" ? "Bought" : "Sold"} ${quantity} ${instrument.goods} ${at} ${instrument.withQuote(instrument.showPrice(average))}.`;
 }

@@ -21,6 +21,8 @@ export class Ticket {
   /** How much a market order that buys may cost; null if its quantity was typed. */
   #spend = null;
   #touched = new Set();
+  /** Whether the user has typed or picked the price. */
+  #isPriceChosen = false;
   /** The chosen time in force of each order type. */
   #times = new Map();
   #isReadOnly = false;
@@ -53,9 +55,12 @@ export class Ticket {
       for (const name of [...NUMBERS, ...OPTIONAL]) this.#form.elements[name].value = "";
       this.#touched.clear();
       this.#spend = null;
+      this.#isPriceChosen = false;
     }
     this.#instrument = instrument;
     this.#book = book;
+    setText(byId("side-buy"), `Buy ${instrument.baseAsset ?? ""}`.trim());
+    setText(byId("side-sell"), `Sell ${instrument.baseAsset ?? ""}`.trim());
     setText(byId("hint-tick"), `tick ${instrument.price(instrument.tick)}`);
     setText(byId("hint-lot"), `lot ${instrument.quantity(instrument.lot)}`);
     this.render();
@@ -96,6 +101,7 @@ export class Ticket {
   take({ price, quantity }) {
     const has = fieldsOf(this.#type);
     if (has.price || has.stopPrice) this.#form.elements[has.price ? "price" : "stopPrice"].value = this.#instrument.price(price);
+    this.#isPriceChosen ||= has.price;
     if (quantity !== null) {
       this.#form.elements.quantity.value = this.#instrument.quantity(quantity);
       this.#spend = null;
@@ -125,10 +131,11 @@ export class Ticket {
   /** What depends on the market as well: the best price, the total, the warning, and whether orders are accepted. */
   #renderMarket() {
     if (this.#book === null) return;
+    this.#fillInPrice();
     const { side, type, trailingPercent } = this.#read();
     const best = (side === "buy" ? this.#book.asks : this.#book.bids).best;
     setText(byId("ticket-best-label"), side === "buy" ? "Best ask" : "Best bid");
-    setText(byId("ticket-best"), best === null ? "–" : this.#instrument.showPrice(best));
+    setText(byId("ticket-best"), best === null ? "–" : this.#instrument.withQuote(this.#instrument.showPrice(best)));
     const { units } = this.#check();
     const { notional, isEstimate, warning } = estimate({ side, type, trails: isGiven(trailingPercent), ...units }, this.#instrument, this.#book);
     setText(byId("ticket-total-label"), isEstimate ? "Estimated total" : "Total");
@@ -139,6 +146,16 @@ export class Ticket {
     byId("submit").disabled = closed !== null;
     this.#form.toggleAttribute("data-closed", closed !== null);
     setText(byId("submit-text"), closed ?? this.#summary());
+  }
+
+  /** The price follows the market until the user begins an order. It never changes in an order that could be sent. */
+  #fillInPrice() {
+    const { price, quantity } = this.#form.elements;
+    if (this.#isPriceChosen || quantity.value !== "" || document.activeElement === price) return;
+    const units = this.#book.lastPrice ?? this.#book.asks.best ?? this.#book.bids.best;
+    if (units === null || price.value === this.#instrument.price(units)) return;
+    price.value = this.#instrument.price(units);
+    this.#showError("price", undefined);
   }
 
   /** What is free, the fee, and the total with it. Returns a warning if the order needs more than is free. */
@@ -243,11 +260,13 @@ export class Ticket {
   #summary() {
     const { side, type, price, quantity } = this.#read();
     const verb = side === "buy" ? "Buy" : "Sell";
-    if (this.#spend !== null) return `${verb} ${this.#instrument.symbol} for ${showAmount(this.#spend, this.#costs.quote)}`;
-    const what = parseUnits(quantity, this.#instrument.quantityDecimals) === null ? this.#instrument.symbol : `${quantity.trim()} ${this.#instrument.symbol}`;
+    const { goods } = this.#instrument;
+    if (this.#spend !== null) return `${verb} ${goods} for ${showAmount(this.#spend, this.#costs.quote)}`;
+    const what = parseUnits(quantity, this.#instrument.quantityDecimals) === null ? goods : `${quantity.trim()} ${goods}`;
     if (type === "market") return `${verb} ${what} at market`;
     if (type === "stop") return `${verb} ${what} on stop`;
-    return parseUnits(price, this.#instrument.priceDecimals) === null ? `${verb} ${what}` : `${verb} ${what} at ${price.trim()}`;
+    const units = parseUnits(price, this.#instrument.priceDecimals);
+    return units === null ? `${verb} ${what}` : `${verb} ${what} at ${this.#instrument.withQuote(this.#instrument.showPrice(units))}`;
   }
 
   #changed(input) {
@@ -256,6 +275,7 @@ export class Ticket {
       return;
     }
     this.#spend = null;
+    if (input.name === "price") this.#isPriceChosen = true;
     if (input.name === "type") this.#offerTimes();
     if (input.name === "timeInForce") this.#times.set(this.#type, input.value);
     // An empty field is no mistake until the ticket is sent.
@@ -312,11 +332,13 @@ function percent(fee) {
   return `${formatUnits(fee, 4).replace(/\.?0+$/, "")}%`;
 }
 
-/** An order in one line: Buy 5 ACME at 100.25. */
-export function describe({ side, quantity, spend, symbol, price, stop_price: stopPrice, trailing_percent: trailing, order_type: type }) {
-  if (spend !== undefined) return `Buy ${symbol} for ${shorter(grouped(spend))} at market`;
-  const stop = stopPrice === undefined ? "" : `, stop ${grouped(stopPrice)}`;
+/** An order in one line: Buy 5 ACME at 100.25. `instrument` is undefined while the page does not know it yet. */
+export function describe({ side, quantity, spend, symbol, price, stop_price: stopPrice, trailing_percent: trailing, order_type: type }, instrument) {
+  const goods = instrument?.goods ?? symbol;
+  const money = (text) => instrument?.withQuote(grouped(text)) ?? grouped(text);
+  if (spend !== undefined) return `Buy ${goods} for ${money(shorter(spend))} at market`;
+  const stop = stopPrice === undefined ? "" : `, stop ${money(stopPrice)}`;
   const trail = trailing === undefined ? "" : `, trailing ${Number(trailing)}%`;
-  const at = price === undefined ? (type === "market" ? " at market" : "") : ` at ${grouped(price)}`;
-  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(quantity)} ${symbol}${at}${stop}${trail}`;
+  const at = price === undefined ? (type === "market" ? " at market" : "") : ` at ${money(price)}`;
+  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(quantity)} ${goods}${at}${stop}${trail}`;
 }
