@@ -108,7 +108,11 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "simulate": Place("cli.commands.simulate"),
         "log": Place("cli.commands.log", is_group=True),
     },
-    "See it work": {"demo": Place("cli.demo.command"), "bench": Place("cli.commands.bench")},
+    "See it work": {
+        "sandbox": Place("cli.commands.sandbox"),
+        "demo": Place("cli.demo.command"),
+        "bench": Place("cli.commands.bench"),
+    },
 }
 """The commands by the headings of `raftbook --help`."""
 

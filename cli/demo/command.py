@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -12,9 +12,8 @@ from typing import Final
 import typer
 
 from cli.common import options
-from cli.common.access import DEFAULT_URL
 from cli.display.errors import ExitCode, WrongUsageError, tell
-from cli.display.output import OutputFormat, print_json, print_result, wants_table
+from cli.display.output import print_result
 
 app = typer.Typer()
 
@@ -23,7 +22,6 @@ DEFAULT_KILL_EVERY_S: Final = 6.0
 DEFAULT_RATE: Final = 3_000
 """Leaves a laptop with two cores some room to start a killed node again; `raftbook bench` shows what is possible."""
 DEFAULT_MARKET_RATE: Final = 100
-"""Slow enough to watch."""
 CLOSED_OUTPUT: Final = (errno.EPIPE, errno.EIO)
 """Errors of writing to a closed pipe, and to a closed terminal."""
 
@@ -52,18 +50,22 @@ def demo(
     At the end it compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order
     was lost or entered twice, or if the nodes differ.
 
-    With --keep it prints the addresses of the trading pages, and the market stays open until Ctrl-C.
+    With --keep it is a sandbox of three nodes, which also trades ACME. It prints the addresses of the trading pages,
+    and stays open until Ctrl-C.
     """
+    from raftbook.trial.local_cluster import run_until_ended
+
     del no_browser  # No page is opened.
     if keep:
         if seconds is not None or data is not None:
             raise WrongUsageError("--keep runs until Ctrl-C; leave out --seconds and --data")
-        _keep_open(kill_leader_every_s, seed, rate or DEFAULT_MARKET_RATE, output)
+        from cli.demo.open_market import run_open_market
+
+        run_until_ended(run_open_market(kill_leader_every_s, seed, rate or DEFAULT_MARKET_RATE, output))
         return
 
     from cli.demo.scenario import Plan, run_scenario
     from cli.demo.view import closing_json, closing_table, progress_view
-    from raftbook.trial.local_cluster import run_until_ended
 
     file = Path(data) if data is not None else None
     if seconds is None:  # Recorded order flow is replayed to its end.
@@ -77,27 +79,6 @@ def demo(
             tell(problem)
         if outcome.problems:
             raise typer.Exit(ExitCode.FAILED)
-
-
-def _keep_open(kill_every_s: float | None, seed: int, rate: int, output: OutputFormat | None) -> None:
-    from cli.demo.scenario import run_open_market
-    from cli.demo.view import progress_view
-    from raftbook.trial.local_cluster import run_until_ended
-
-    def announce(pages: Mapping[str, str]) -> None:
-        if not wants_table(output):
-            print_json({"pages": pages})
-            return
-        url = next(iter(pages.values())).rstrip("/")
-        print("The market is open. Each node has a page:", *(f"  {page}" for page in pages.values()), sep="\n")
-        elsewhere = "" if url == DEFAULT_URL else f"export RAFTBOOK_URL={url}; "
-        print(f"In another terminal: {elsewhere}raftbook book ACME --watch\nCtrl-C closes it.", flush=True)
-
-    with temporary_folder() as folder, progress_view(is_endless=True) as show:
-        market = run_open_market(
-            folder, announce, show, kill_leader_every_s=kill_every_s, seed=seed, commands_per_s=rate
-        )
-        run_until_ended(market)
 
 
 @contextmanager

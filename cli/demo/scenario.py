@@ -1,4 +1,4 @@
-"""A market of real nodes on this machine: it ends and is checked, or stays open until Ctrl-C."""
+"""A market of real nodes on this machine, which ends and is checked."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from raftbook.config.cluster import LimitsConfig
 from raftbook.simulation.workload import OrderFlow
 from raftbook.trial.doors import HttpDoor
 from raftbook.trial.ledger import Ledger
-from raftbook.trial.local_cluster import LocalCluster, are_free, funded_market
+from raftbook.trial.local_cluster import LocalCluster, funded_market
 from raftbook.trial.log_check import LogCheck, check_logs, read_log
 from raftbook.trial.recorded_flow import read_commands
-from raftbook.trial.traders import BATCH, Trader
+from raftbook.trial.traders import Trader
 from raftbook.vocabulary.commands import AddInstrument, Command, NewOrder
 from raftbook.vocabulary.types import Number
 
@@ -43,9 +43,8 @@ RESERVE_BYTES: Final = 1 << 20
 
 
 def money_market() -> dict[str, Any]:
-    """Arguments of LocalCluster: all traders have play money, and so have the accounts with which people try things."""
-    traders = [account for number in range(NODES * TRADERS_PER_NODE) for account in accounts_of(number)]
-    return funded_market(["default", "alice", "bob", *traders])
+    """Arguments of LocalCluster: all traders have play money."""
+    return funded_market(account for number in range(NODES * TRADERS_PER_NODE) for account in accounts_of(number))
 
 
 def accounts_of(trader: int) -> list[str]:
@@ -85,12 +84,12 @@ class Run:
     def door(self) -> HttpDoor:
         return HttpDoor(self.cluster, self.ledger, collects=True, timeout_s=ANSWER_S)
 
-    def add_traders(self, door: HttpDoor, seed: int, commands_per_s: float, batch: int = BATCH) -> None:
+    def add_traders(self, door: HttpDoor, seed: int, commands_per_s: float) -> None:
         """Adds traders at each node, with generated orders. Together they submit up to `commands_per_s`."""
         homes = [node_id for node_id in self.cluster.node_ids for _ in range(TRADERS_PER_NODE)]
         for number, home in enumerate(homes):
             flow = OrderFlow(seed + number, (self.symbol,), accounts_of(number), client_order_id_prefix=f"{number}-")
-            self.traders.append(Trader(door, home, flow, commands_per_s / len(homes), batch))
+            self.traders.append(Trader(door, home, flow, commands_per_s / len(homes)))
 
     async def fail_over(self, *, in_order: bool = False) -> None:
         """Kills the leader. Returns when another node leads, and the killed node is back and has caught up.
@@ -292,40 +291,3 @@ async def _digests_at(cluster: LocalCluster, index: int) -> dict[str, str]:
             node = await client.at(url).node(digest_at=index)
             digests[node_id] = str(node["digest_at"]["digest"])
         return digests
-
-
-USUAL_PORTS: Final = (7101, 8101, 7102, 8102, 7103, 8103)
-"""The ports of the shipped configuration local-3. If they are free, all other commands find the market by default."""
-MARKET_BATCH: Final = 5
-"""Few commands at a time, so that prices move smoothly."""
-
-
-async def run_open_market(
-    folder: Path,
-    announce: Callable[[Mapping[str, str]], None],
-    show: Callable[[Run], None],
-    *,
-    kill_leader_every_s: float | None,
-    seed: int,
-    commands_per_s: float,
-) -> None:
-    """Runs the market until it is cancelled. When it opens, calls `announce` with the address of each node's page."""
-    limits = LimitsConfig(storage_reserve_bytes=RESERVE_BYTES)
-    ports = USUAL_PORTS if are_free(USUAL_PORTS) else None
-    with LocalCluster(folder, name="demo", limits=limits, ports=ports, **money_market()) as cluster:
-        run = Run(cluster, Ledger("counts"))
-        cluster.start()
-        await cluster.wait_for_leader(deadline_s=START_DEADLINE_S)
-        announce({node_id: f"{url}/" for node_id, url in cluster.urls.items()})
-        run.phase = "trading"
-        async with run.shown(show), run.door() as door:
-            run.add_traders(door, seed, commands_per_s, MARKET_BATCH)
-            try:
-                async with asyncio.TaskGroup() as tasks:
-                    for trader in run.traders:
-                        tasks.create_task(trader.run(asyncio.Event()))
-                    while kill_leader_every_s is not None:
-                        await asyncio.sleep(kill_leader_every_s)
-                        await run.fail_over()
-            except ExceptionGroup as failures:
-                raise failures.exceptions[0] from None  # The command line prints a RaftbookError as one line.

@@ -35,14 +35,11 @@ NODES: Final = (
 
 
 @contextlib.contextmanager
-def progress_view(*, is_endless: bool = False) -> Iterator[Callable[[Run], None]]:
-    """Yields a function that shows a run on standard error: live on a terminal, otherwise a line now and then.
-
-    An endless run prints no lines.
-    """
+def progress_view() -> Iterator[Callable[[Run], None]]:
+    """Yields a function that shows a run on standard error: live on a terminal, otherwise a line now and then."""
     screen = error_console()
     if not screen.is_terminal:
-        yield (lambda _run: None) if is_endless else _line_writer()
+        yield _line_writer()
         return
     with Live(console=screen, auto_refresh=False, transient=True) as live:
         yield lambda run: live.update(picture(run), refresh=True)

@@ -542,16 +542,18 @@ def end_if_orphaned(node_process_id: int) -> None:
 
 def main() -> None:
     """The node gives the number of a socket, the settings, and the id of its process."""
+    os.nice(_NICENESS)
+    serve(int(sys.argv[1]), msgspec.json.decode(sys.argv[2], type=Settings), int(sys.argv[3]))
+
+
+def serve(descriptor: int, settings: Settings, node_process_id: int) -> None:
     # A signal to all processes of a node is the node's to obey.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    os.nice(_NICENESS)
-    settings = msgspec.json.decode(sys.argv[2], type=Settings)
-    node_process_id = int(sys.argv[3])
     folder = Path(settings.folder)
     end_if_orphaned(node_process_id)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with socket.socket(fileno=int(sys.argv[1])) as connection, (folder / "lock").open("w") as lock:
+    with socket.socket(fileno=descriptor) as connection, (folder / "lock").open("w") as lock:
         # The process of a node that was killed may still be at work.
         fcntl.flock(lock, fcntl.LOCK_EX)
         end_if_orphaned(node_process_id)

@@ -19,7 +19,7 @@ CHILD_DIVERGED: Final = 2
 """It found the state to be wrong (StateDivergedError)."""
 
 _STANDARD_ERROR: Final = 2
-_KEPT_DESCRIPTOR: Final = 3
+KEPT_DESCRIPTOR: Final = 3
 _NICENESS: Final = 10
 _END_INTERVAL_S: Final = 0.01
 
@@ -63,9 +63,9 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
         # Where processors are scarce, the nodes have them first.
         os.nice(_NICENESS)
         # A child that outlives a killed parent must not keep its sockets: the restarted node needs the ports.
-        first_closed = _KEPT_DESCRIPTOR
+        first_closed = KEPT_DESCRIPTOR
         if keep is not None:
-            os.dup2(keep, _KEPT_DESCRIPTOR)
+            os.dup2(keep, KEPT_DESCRIPTOR)
             first_closed += 1
         os.closerange(first_closed, os.sysconf("SC_OPEN_MAX"))
         work()
@@ -89,7 +89,7 @@ async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -
     reading, writing = os.pipe()
     try:
         try:
-            process_id = fork_child(lambda: os.write(_KEPT_DESCRIPTOR, compute()), keep=writing)
+            process_id = fork_child(lambda: os.write(KEPT_DESCRIPTOR, compute()), keep=writing)
         finally:
             os.close(writing)
         try:

@@ -14,7 +14,7 @@ import subprocess
 from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import msgspec
 from structlog import get_logger
@@ -70,6 +70,11 @@ _AWAIT_TIME_S: Final = 1.0
 """The pause before the next attempt, if the node does not know the cluster's time."""
 
 
+class Process(Protocol):
+    def kill(self) -> None: ...
+    def wait(self) -> int: ...
+
+
 class HistoryKeeper:
     """It hears what a ReplicaObserver does. All methods belong to the node's loop."""
 
@@ -110,7 +115,7 @@ class HistoryKeeper:
         """Why the process that runs now cannot write."""
         self._ends = 0
         """How often the process has ended since it last kept something."""
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: Process | None = None
         self._writer: asyncio.StreamWriter | None = None
         self._running: asyncio.Task[None] | None = None
         self._is_stopping = False
@@ -280,16 +285,19 @@ class HistoryKeeper:
             _log.error("the process of the history has ended, and is started again", error=failure)
             await asyncio.sleep(_RESTART_S)
 
+    def _start_process(self, connection: socket.socket) -> Process:
+        """It takes a millisecond."""
+        settings, descriptor = msgspec.json.encode(self._settings).decode(), connection.fileno()
+        command = (*module_command("raftbook.history.process"), str(descriptor), settings, str(os.getpid()))
+        return subprocess.Popen(  # noqa: S603 (Python runs our own module)
+            command, stdin=subprocess.DEVNULL, pass_fds=(descriptor,), env=with_import_path(dict(os.environ))
+        )
+
     async def _serve(self) -> None:
         """Start the process, and hear what it says until it ends."""
         own, other = socket.socketpair()
         with other:
-            settings = msgspec.json.encode(self._settings).decode()
-            command = (*module_command("raftbook.history.process"), str(other.fileno()), settings, str(os.getpid()))
-            environment = with_import_path(dict(os.environ))
-            self._process = subprocess.Popen(  # noqa: ASYNC220, S603 (it takes a millisecond; Python runs our own module)
-                command, stdin=subprocess.DEVNULL, pass_fds=(other.fileno(),), env=environment
-            )
+            self._process = self._start_process(other)
         try:
             reader, self._writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
             for _, told in self._waiting:

@@ -109,13 +109,35 @@ def halt(error: BaseException) -> None:
     os._exit(EXIT_HALTED)
 
 
-def _halt_on_unhandled(_loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
+def halt_on_unhandled(_loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
     error = context.get("exception")
     # A listener that could not accept (out of descriptors) goes on later; everything else is a bug of the node.
     is_of_socket = isinstance(error, OSError) and "socket" in context
     if isinstance(error, Exception) and not is_of_socket:
         halt(error)
     _log.error("event loop", **{key: str(value) for key, value in context.items()})
+
+
+def transport_of(
+    service: NodeService, folder: StorageFolder, listener: socket.socket, tls: NodeTls | None = None
+) -> TcpPeerTransport:
+    """The connections of this node to its peers."""
+    config, node_id = service.config, service.node_id
+    return TcpPeerTransport(
+        node_id=node_id,
+        cluster=config.cluster.name,
+        start=folder.start,
+        listen_address=config.node(node_id).peer,
+        peers={other.id: other.peer for other in config.founders if other.id != node_id},
+        fresh=service.is_fresh,
+        notice=service.notice,
+        on_connected=service.on_connected,
+        on_disconnected=service.on_disconnected,
+        on_message=service.on_message,
+        tls=TlsContexts(tls.accepting_peers, tls.dialling_peers) if tls is not None else None,
+        listener=listener,
+        feature_level=lambda: service.feature_level,
+    )
 
 
 async def _serve(
@@ -130,7 +152,7 @@ async def _serve(
     stays: bool,
 ) -> int:
     loop = asyncio.get_running_loop()
-    loop.set_exception_handler(_halt_on_unhandled)
+    loop.set_exception_handler(halt_on_unhandled)
     node = config.node(node_id)
     try:
         api_listener.listen(LISTEN_BACKLOG)
@@ -138,21 +160,7 @@ async def _serve(
         raise ListenAddress.for_clients(node_id, node.api).failure(error) from error
     random_source = random.Random()  # noqa: S311 (the system seeds it; it draws timeouts and the public id of a cluster)
     service = NodeService(config, node_id, folder, on_failure=halt, random_source=random_source)
-    transport = TcpPeerTransport(
-        node_id=node_id,
-        cluster=config.cluster.name,
-        start=folder.start,
-        listen_address=node.peer,
-        peers={other.id: other.peer for other in config.founders if other.id != node_id},
-        fresh=service.is_fresh,
-        notice=service.notice,
-        on_connected=service.on_connected,
-        on_disconnected=service.on_disconnected,
-        on_message=service.on_message,
-        tls=TlsContexts(tls.accepting_peers, tls.dialling_peers) if tls is not None else None,
-        listener=peer_listener,
-        feature_level=lambda: service.feature_level,
-    )
+    transport = transport_of(service, folder, peer_listener, tls)
     with without_looks():
         # It builds the feed of every order that rests.
         service.attach(transport)

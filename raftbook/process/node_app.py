@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from raftbook.desk.node_desk import NodeDesk
@@ -11,7 +11,7 @@ from raftbook.desk.service import Node
 from raftbook.doors.binance.door import binance_door
 from raftbook.doors.callers import admit
 from raftbook.doors.v1.door import door_of_node
-from raftbook.server.entrance import Entrance
+from raftbook.server.entrance import Door, Entrance
 from raftbook.server.figures import RequestCounts, ServerFigures
 from raftbook.server.origins import AllowedOrigins
 from raftbook.server.server import BoundedServer
@@ -20,10 +20,12 @@ from raftbook.server.server import BoundedServer
 class NodeApp(Entrance):
     """It runs in the loop of `service`. `server` returns the figures of the server that runs it."""
 
-    def __init__(self, service: Node, server: Callable[[], ServerFigures] = ServerFigures) -> None:
+    def __init__(
+        self, service: Node, server: Callable[[], ServerFigures] = ServerFigures, more_doors: Iterable[Door] = ()
+    ) -> None:
         config, counts = service.config, RequestCounts()
         self.desk = desk = NodeDesk(service)
-        doors = [binance_door(desk)] if config.binance.enabled else []
+        doors = [*more_doors, binance_door(desk)] if config.binance.enabled else [*more_doors]
         doors.append(door_of_node(desk, service, counts.collect, lambda: server().collect()))
         own_address = config.node(service.node_id).api_address
         origins = AllowedOrigins(lambda: service.nodes.api_addresses, own_address, config.security.allowed_origins)

@@ -9,7 +9,6 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from cli.demo import scenario
 from raftbook.errors import NoQuorumError
 from raftbook.simulation.workload import OrderFlow
 from raftbook.trial import local_cluster, traders
@@ -73,19 +72,3 @@ async def test_the_time_of_a_suspension_does_not_count_against_the_nodes(tmp_pat
     assert await cluster.wait_until(lambda _: next(answers), deadline_s=10, awaited="it") == "found"
     with pytest.raises(NoQuorumError):
         await cluster.wait_until(lambda _: None, deadline_s=10, awaited="it")
-
-
-async def test_a_failure_of_the_open_market_is_an_error_that_the_command_line_can_tell(tmp_path, monkeypatch):
-    async def leader(*_, **__):
-        return "n1"
-
-    async def fail(*_):
-        raise NoQuorumError("no leader")
-
-    monkeypatch.setattr(scenario, "are_free", lambda _: False)
-    monkeypatch.setattr(LocalCluster, "start", lambda _: None)
-    monkeypatch.setattr(LocalCluster, "wait_for_leader", leader)
-    monkeypatch.setattr(scenario.Run, "_watch", leader)
-    monkeypatch.setattr(Trader, "run", fail)
-    with pytest.raises(NoQuorumError):
-        await scenario.run_open_market(tmp_path, print, print, kill_leader_every_s=None, seed=1, commands_per_s=1)

@@ -17,7 +17,7 @@ from raftbook.doors.binance.websocket import options_of
 from raftbook.server.conversation import Upgrade, is_handshake
 from raftbook.server.entrance import Door
 
-_PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
+PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
 
 
 def binance_door(desk: NodeDesk) -> Door:
@@ -39,4 +39,4 @@ def binance_door(desk: NodeDesk) -> Door:
         else:
             await http_api(scope, receive, send)
 
-    return Door(_PATHS, serve, [*http_api.routes.values()], refusal)
+    return Door(PATHS, serve, [*http_api.routes.values()], refusal)

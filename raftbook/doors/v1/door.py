@@ -78,10 +78,10 @@ def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> 
     for route in routes:
         is_declared = isinstance(route, EndpointRoute)
         assert is_declared or route.path in OPEN_PATHS, f"{route.path}: say who may use it, with @Endpoint(…, role=…)"
-    return Door(("/",), _Router(routes), routes, problem_response, around)
+    return Door(("/",), Router(routes), routes, problem_response, around)
 
 
-class _Router:
+class Router:
     """Calls the handler of the first route that matches. Starlette's application has four more layers."""
 
     def __init__(self, routes: Sequence[Route]) -> None:

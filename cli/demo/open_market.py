@@ -1,0 +1,45 @@
+"""`raftbook demo --keep`: a sandbox of three nodes, which also has the instrument of the demo."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from typing import Final
+
+from cli.common.access import DEFAULT_URL
+from cli.display.output import OutputFormat, print_json, wants_table
+from raftbook.sandbox.director import running
+from raftbook.sandbox.market.markets import Markets, assets_for, deposits_for, pairs_of, usual_instruments, values_of
+from raftbook.sandbox.options import Options
+from raftbook.trial.local_cluster import are_free, funded_market
+
+USUAL_PORTS: Final = (8101, 8102, 8103)
+"""If they are free, all other commands find the market by default."""
+_ACCOUNTS: Final = ("default", "alice", "bob")
+_DOWN_S: Final = 1.0
+
+
+def _markets() -> Markets:
+    own, usual = Markets(**funded_market(_ACCOUNTS)), usual_instruments()
+    values = values_of(pairs_of(usual), {})
+    assets = {asset.asset: asset for asset in assets_for(usual, values)}
+    deposits = [deposit for account in _ACCOUNTS for deposit in deposits_for(account, assets, values)]
+    return Markets((*own.assets, *assets.values()), (*own.instruments, *usual), (*own.deposits, *deposits))
+
+
+async def run_open_market(kill_every_s: float | None, seed: int, rate: int, output: OutputFormat | None) -> None:
+    """Runs until it is cancelled."""
+    options = Options(port=USUAL_PORTS[0] if are_free(USUAL_PORTS) else 0, seed=seed, nodes=len(USUAL_PORTS))
+    async with running(options, _markets(), rate) as director:
+        pages = {node_id: f"{url}/" for node_id, url in director.urls.items()}
+        if wants_table(output):
+            url = director.announcement()["url"]
+            elsewhere = "" if url == DEFAULT_URL else f"export RAFTBOOK_URL={url}; "
+            print("The market is open. Each node has a page:", *(f"  {page}" for page in pages.values()), sep="\n")
+            print(f"In another terminal: {elsewhere}raftbook book ACME --watch\nCtrl-C closes it.", flush=True)
+        else:
+            print_json({"pages": pages})
+        while True:
+            await asyncio.sleep(kill_every_s or math.inf)
+            if director.is_whole:
+                await director.kill_leader(_DOWN_S)

@@ -1,0 +1,34 @@
+"""The process that `Sandbox` starts. It prints one line of JSON, and runs until its standard input ends."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+
+import msgspec
+
+from raftbook.errors import RaftbookError
+from raftbook.sandbox.director import running
+from raftbook.sandbox.options import Options
+from raftbook.trial.local_cluster import run_until_ended
+
+
+def _tell(document: object) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(document) + b"\n")
+    sys.stdout.flush()
+
+
+async def _serve(options: Options) -> None:
+    async with running(options) as director:
+        _tell(director.announcement())
+        ended = asyncio.Event()
+        asyncio.get_running_loop().add_reader(sys.stdin, ended.set)
+        await ended.wait()
+        asyncio.get_running_loop().remove_reader(sys.stdin)
+
+
+if __name__ == "__main__":
+    try:
+        run_until_ended(_serve(msgspec.json.decode(sys.argv[1], type=Options)))
+    except (RaftbookError, msgspec.ValidationError) as error:
+        _tell({"error": str(error)})

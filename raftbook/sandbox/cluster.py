@@ -1,0 +1,87 @@
+"""The processes of a sandbox's nodes, as the director sees them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Final
+
+from raftbook.child_processes import module_command, with_import_path
+from raftbook.errors import NoQuorumError, UnreachableError
+from raftbook.sandbox.link import Handlers, Link
+from raftbook.trial.local_cluster import LOG_TAIL_LINES, NodeFailedError
+
+_MODULE: Final = "raftbook.sandbox.nodes.process"
+
+
+class Nodes:
+    """`handlers` answer the calls of the nodes, in tasks of `tasks`. One of them fails if a node ends by itself."""
+
+    def __init__(self, folder: Path, tasks: asyncio.TaskGroup, handlers: Handlers) -> None:
+        self._folder = folder
+        self._tasks = tasks
+        self._handlers = handlers
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self._links: dict[str, Link] = {}
+        self.serving: set[str] = set()
+        """The nodes that run, and have opened their folders."""
+
+    async def start(self, node_id: str) -> None:
+        own, other = socket.socketpair()
+        with other, (self._folder / f"{node_id}.log").open("ab") as log:
+            # In a session of its own, so that Ctrl-C reaches only the director.
+            self._processes[node_id] = subprocess.Popen(  # noqa: ASYNC220, S603 (it is quick; it runs our own module)
+                [*module_command(_MODULE), node_id, str(other.fileno())],
+                env=with_import_path(dict(os.environ)),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                pass_fds=(other.fileno(),),
+                start_new_session=True,
+            )
+        link = self._links[node_id] = await Link.over(own)
+        self._tasks.create_task(self._serve(node_id, link))
+
+    async def _serve(self, node_id: str, link: Link) -> None:
+        await link.serve(self._handlers)
+        if self._links.get(node_id) is link:
+            tail = (self._folder / f"{node_id}.log").read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]
+            raise NodeFailedError(f"node {node_id} of the sandbox has ended; the end of its log:\n" + "\n".join(tail))
+
+    def expect_end(self, node_id: str) -> None:
+        self.serving.discard(node_id)
+        self._links.pop(node_id, None)
+
+    def kill(self, node_id: str) -> None:
+        """With the process of its history."""
+        self.expect_end(node_id)
+        if (process := self._processes.pop(node_id, None)) is not None:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+    def kill_all(self) -> None:
+        for node_id in [*self._processes]:
+            self.kill(node_id)
+
+    async def call(self, node_ids: Iterable[str], name: str, *arguments: object) -> list[Any]:
+        return await asyncio.gather(*(self._links[node_id].call(name, *arguments) for node_id in sorted(node_ids)))
+
+    async def call_all(self, name: str, *arguments: object) -> list[Any]:
+        """The answers of the nodes that serve, without those that are killed meanwhile."""
+        answers = []
+        for node_id in sorted(self.serving):
+            with contextlib.suppress(UnreachableError):
+                answers += await self.call(self.serving & {node_id}, name, *arguments)
+        return answers
+
+    async def call_one(self, name: str, *arguments: object) -> Any:
+        if not self.serving:
+            raise NoQuorumError("no node of the sandbox runs; try again")
+        return await self._links[min(self.serving)].call(name, *arguments)

@@ -1,0 +1,256 @@
+"""Runs a sandbox: starts its nodes, lets the market live, and does what the routes of /sandbox ask."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import tempfile
+import time
+from collections.abc import AsyncIterator, Mapping
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from raftbook.config.cluster_file import dumps
+from raftbook.errors import NoQuorumError, ProblemError, RaftbookError
+from raftbook.near_names import check_symbol
+from raftbook.sandbox.beginning import write_beginning
+from raftbook.sandbox.cluster import Nodes
+from raftbook.sandbox.faults import Fault, Faults, Visitor
+from raftbook.sandbox.market.markets import Markets
+from raftbook.sandbox.market.prices import Playback, Prices, checked_price
+from raftbook.sandbox.options import Options
+from raftbook.sandbox.plan import Plan, plan_of
+
+_STEP_S: Final = 1.0
+"""Between two steps of the traders."""
+_TICK_S: Final = 0.25
+"""Between two steps of a recording, and of a move that takes its time."""
+_DOWN_S: Final = 3.0
+"""How long a killed leader stays down, unless the fault says otherwise."""
+_POLL_S: Final = 0.02
+_ELECTION_S: Final = 30.0
+_CALLS: Final = ("describe", "set_price", "reset", "add_fault", "take_fault", "end_faults")
+
+
+@contextlib.asynccontextmanager
+async def running(
+    options: Options, markets: Markets | None = None, commands_per_s: float = math.inf
+) -> AsyncIterator[Director]:
+    """A sandbox that answers, in a folder that goes with it. Raises a RaftbookError, also if a node fails later.
+
+    `markets` replace the usual ones. The traders send at most `commands_per_s`.
+    """
+    with tempfile.TemporaryDirectory(prefix="raftbook-sandbox-", ignore_cleanup_errors=True) as folder:
+        plan = plan_of(options, Path(folder), markets)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                director = Director(plan, Path(folder), tasks, commands_per_s)
+                try:
+                    await director.start()
+                    yield director
+                finally:
+                    director.stop()
+        except ExceptionGroup as failures:
+            raise failures.exceptions[0] from None
+
+
+class Director:
+    def __init__(self, plan: Plan, folder: Path, tasks: asyncio.TaskGroup, commands_per_s: float) -> None:
+        self.urls = {node.id: plan.config.url(node.id) for node in plan.config.nodes}
+        self.plan = plan
+        self._beginning = folder / "beginning"
+        self._tasks = tasks
+        self._commands_per_s = commands_per_s
+        self._nodes = Nodes(folder, tasks, {name: getattr(self, name) for name in _CALLS})
+        self._turn = asyncio.Lock()
+        """Whoever has it may change the market, or start a node."""
+        self._resets = 0
+        self._life: asyncio.Task[None] | None = None
+        self._return: asyncio.Task[None] | None = None
+        """It brings a killed leader back."""
+        self._begin()
+
+    def _begin(self) -> None:
+        plan = self.plan
+        self._faults = Faults()
+        self._prices = Prices(plan.pairs, plan.values, plan.seed)
+        self._prices.fixed = {symbol: plan.prices[symbol] for symbol in plan.recordings}
+        self._playbacks = {symbol: Playback(recording.points()) for symbol, recording in plan.recordings.items()}
+        self._steps_at = time.monotonic() + _STEP_S
+        self._returns_now = asyncio.Event()
+
+    async def start(self) -> None:
+        for node_id in self.urls:
+            await self._nodes.start(node_id)
+        write_beginning(self.plan, self._beginning)  # Meanwhile, the nodes do their imports.
+        await self._open(*self.urls, beginning=self._beginning)
+        if not self.plan.is_still:
+            self._life = self._tasks.create_task(self._live())
+
+    async def _open(self, *node_ids: str, beginning: Path | None) -> None:
+        plan, source = self.plan, beginning and str(beginning)
+        await self._nodes.call(node_ids, "expect_faults", bool(self._faults.waiting(time.monotonic())))
+        await self._nodes.call(node_ids, "open", dumps(plan.config), plan.values, plan.seed, self._resets, source)
+        self._nodes.serving.update(node_ids)
+
+    def stop(self) -> None:
+        for task in (self._life, self._return):
+            if task is not None:
+                task.cancel()
+        self._nodes.kill_all()
+
+    def announcement(self) -> dict[str, Any]:
+        urls = [*self.urls.values()]
+        return {"url": urls[0], "urls": urls, "seed": self.plan.seed}
+
+    async def describe(self) -> dict[str, object]:
+        reports = await self._nodes.call_all("report")
+        return self.announcement() | {
+            "still": self.plan.is_still,
+            "faults": self._faults.waiting(time.monotonic()),
+            "orders": reports[0][0] if reports else [],
+            "refusals": [refusal for _, refusals in reports for refusal in refusals],
+        }
+
+    # The market.
+
+    async def _live(self) -> None:
+        played_at = time.monotonic()
+        while True:
+            await asyncio.sleep(_TICK_S if self._playbacks else max(_POLL_S, self._steps_at - time.monotonic()))
+            async with self._turn:
+                # If the machine was suspended or cannot keep up, the recording waits.
+                played_s, played_at = min(time.monotonic() - played_at, _STEP_S), time.monotonic()
+                for symbol, playback in self._playbacks.items():
+                    for price in playback.advance(played_s * self.plan.speed):
+                        self._prices.set(symbol, price)
+                        await self._follow(symbol)
+                if time.monotonic() >= self._steps_at:
+                    await self._step()
+
+    async def _step(self) -> None:
+        prices, command_count = self._prices, 0
+        prices.wander(_STEP_S * (1 if self.plan.recordings else self.plan.speed))
+        with contextlib.suppress(RaftbookError):  # There is no leader just now.
+            free = {symbol: price for symbol, price in prices.all().items() if symbol not in prices.fixed}
+            pushed, command_count = await self._nodes.call_one("live", free)
+            for symbol, price in pushed.items():
+                prices.set(symbol, price)
+        for symbol in prices.fixed:
+            await self._follow(symbol)
+        self._steps_at = time.monotonic() + max(_STEP_S, command_count / self._commands_per_s)
+
+    async def _follow(self, symbol: str) -> None:
+        """Trades at the price that the symbol should have, if it can trade now."""
+        with contextlib.suppress(RaftbookError):
+            await self._nodes.call_one("move", symbol, self._prices.of(symbol))
+
+    async def set_price(self, symbol: str, text: str, over_s: float) -> dict[str, str]:
+        check_symbol(symbol, self.plan.pairs)
+        instrument = next(one for one in self.plan.config.instruments if one.symbol == symbol)
+        target = checked_price(Decimal(text), instrument, self.plan.prices[symbol])
+        resets, began_at = self._resets, time.monotonic()
+        first = (await self._nodes.call_one("status"))["prices"].get(symbol, target)
+        while True:
+            await asyncio.sleep(max(0.0, min(_TICK_S, began_at + over_s - time.monotonic())))
+            async with self._turn:
+                if resets != self._resets:
+                    raise ProblemError(409, "price_not_reached", "the sandbox was reset while the price moved")
+                left = max(0.0, 1 - (time.monotonic() - began_at) / over_s) if over_s else 0.0
+                await self._move(symbol, target + left * (first - target))
+            if not left:
+                return {"symbol": symbol, "price": f"{Decimal(text):.{instrument.price_decimals}f}"}
+
+    async def _move(self, symbol: str, price: float) -> None:
+        """Other symbols follow, so that cross rates agree. A recording of this one ends, and the traders pause."""
+        index = await self._nodes.call_one("move", symbol, price)
+        before = self._prices.all()
+        self._playbacks.pop(symbol, None)
+        self._prices.set(symbol, price)
+        for other, wanted in self._prices.all().items():
+            if other != symbol and not math.isclose(wanted, before[other]):
+                with contextlib.suppress(ProblemError):  # It is halted, for example.
+                    index = await self._nodes.call_one("move", other, wanted)
+        await self._nodes.call_all("catch_up", index)
+        self._steps_at = time.monotonic() + _STEP_S
+
+    async def reset(self) -> dict[str, int]:
+        await self._bring_back()
+        async with self._turn:
+            serving, self._nodes.serving = self._nodes.serving, set()
+            await self._nodes.call(serving, "close")
+            self._resets += 1
+            self._begin()
+            await self._open(*self.urls, beginning=self._beginning)
+            self._steps_at = time.monotonic() + _STEP_S
+        return {"resets": self._resets}
+
+    # Faults.
+
+    async def add_fault(self, document: Mapping[str, object], asked_at: str = "") -> dict[str, object]:
+        """`asked_at` is the node that waits to answer. If it is the leader, it kills itself after that."""
+        fault = msgspec.convert(document, Fault)
+        if fault.kind == "kill_leader":
+            return {**document, "killed": await self.kill_leader(fault.seconds, asked_at)}
+        if fault.kind == "disconnect":
+            await self._nodes.call_all("disconnect", fault.path or "")
+        else:
+            self._faults.add(fault, time.monotonic())
+            await self._nodes.call_all("expect_faults", True)
+        return {**document}
+
+    async def take_fault(self, visitor: Mapping[str, object]) -> Fault | None:
+        return self._faults.take(msgspec.convert(visitor, Visitor), time.monotonic())
+
+    async def end_faults(self) -> dict[str, object]:
+        self._faults = Faults()
+        await self._bring_back()
+        return {"faults": []}
+
+    async def kill_leader(self, down_s: float | None = None, asked_at: str = "") -> str:
+        """Returns its id."""
+        if len(self.urls) == 1:
+            raise ProblemError(409, "one_node", "this sandbox has one node; start it with --nodes 3 to kill leaders")
+        async with self._turn:
+            if not self.is_whole:
+                detail = "a killed leader is not back yet; wait, or bring it back with DELETE /sandbox/faults"
+                raise ProblemError(409, "majority_needed", detail)
+            leader = await self._leader()
+            if leader == asked_at:
+                self._nodes.expect_end(leader)
+            else:
+                self._nodes.kill(leader)
+            self._returns_now = asyncio.Event()
+            self._return = self._tasks.create_task(self._restart(leader, _DOWN_S if down_s is None else down_s))
+        return leader
+
+    @property
+    def is_whole(self) -> bool:
+        return len(self._nodes.serving) == len(self.urls)
+
+    async def _leader(self) -> str:
+        deadline = time.monotonic() + _ELECTION_S
+        while time.monotonic() < deadline:
+            leaders = {status["leader"] for status in await self._nodes.call_all("status")}
+            if len(leaders) == 1 and (leader := leaders.pop()) is not None:
+                return str(leader)
+            await asyncio.sleep(_POLL_S)
+        raise NoQuorumError("the nodes have no leader that could be killed")
+
+    async def _restart(self, node_id: str, down_s: float) -> None:
+        await asyncio.sleep(min(down_s, _TICK_S) or _POLL_S)  # It may still be writing its last answer.
+        self._nodes.kill(node_id)
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._returns_now.wait(), down_s - _TICK_S)
+        await self._nodes.start(node_id)
+        await self._open(node_id, beginning=None)
+        await self._nodes.call([node_id], "expect_faults", bool(self._faults.waiting(time.monotonic())))
+
+    async def _bring_back(self) -> None:
+        if self._return is not None:
+            self._returns_now.set()
+            await asyncio.wait([self._return])

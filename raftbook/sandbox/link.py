@@ -1,0 +1,85 @@
+"""The calls between the director and a node: lines of JSON on a pair of sockets. Each side can call the other."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import socket
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from raftbook.errors import ProblemError, RaftbookError, UnreachableError
+from raftbook.server.formats.problems import problem_of
+
+Handlers = Mapping[str, Callable[..., Awaitable[object]]]
+
+_LONGEST_LINE_BYTES: Final = 16 << 20
+
+
+class Link:
+    """Run `serve` while you use it."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+        self._numbers = itertools.count()
+        self._waiting: dict[int, asyncio.Future[list[Any]]] = {}
+
+    @classmethod
+    async def over(cls, connection: socket.socket) -> Link:
+        return cls(*await asyncio.open_unix_connection(sock=connection, limit=_LONGEST_LINE_BYTES))
+
+    async def call(self, name: str, *arguments: object) -> Any:
+        """Raises the other side's RaftbookError as a problem, and UnreachableError if its process has ended."""
+        kind, content = "ended", []
+        if not self._writer.is_closing():
+            number = next(self._numbers)
+            answer = self._waiting[number] = asyncio.get_running_loop().create_future()
+            self._send("call", number, [name, arguments])
+            try:
+                kind, content = await answer
+            finally:
+                del self._waiting[number]
+        if kind == "ended":
+            raise UnreachableError("a process of the sandbox has ended; try again", {})
+        if kind == "problem":
+            raise ProblemError(*content)
+        return content
+
+    async def serve(self, handlers: Handlers) -> None:
+        """Returns when the other side has ended. Raises what a handler raises, unless that is a RaftbookError."""
+        try:
+            async with asyncio.TaskGroup() as answers:
+                while (line := await self._read_line()).endswith(b"\n"):
+                    kind, number, content = msgspec.json.decode(line)
+                    if kind == "call":
+                        answers.create_task(self._answer(number, handlers[content[0]](*content[1])))
+                    elif number in self._waiting and not self._waiting[number].done():
+                        self._waiting[number].set_result([kind, content])
+                self._end()
+        finally:
+            self._end()
+
+    async def _read_line(self) -> bytes:
+        try:
+            return await self._reader.readline()
+        except ConnectionError:
+            return b""
+
+    async def _answer(self, number: int, work: Awaitable[object]) -> None:
+        try:
+            self._send("result", number, await work)
+        except RaftbookError as error:
+            problem = problem_of(error)
+            self._send("problem", number, [problem.status, problem.code, problem.detail])
+
+    def _send(self, kind: str, number: int, content: object) -> None:
+        if not self._writer.is_closing():
+            self._writer.write(msgspec.json.encode([kind, number, content]) + b"\n")
+
+    def _end(self) -> None:
+        self._writer.close()
+        for answer in self._waiting.values():
+            if not answer.done():
+                answer.set_result(["ended", None])

@@ -1,0 +1,182 @@
+"""What a sandbox trades, what each asset is worth, and how much play money an account gets."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from decimal import Decimal
+from typing import Final, NamedTuple
+
+from raftbook.errors import ConfigError
+from raftbook.json_format import command_from_fields
+from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
+from raftbook.vocabulary.records import AssetRecord
+from raftbook.vocabulary.types import MAX_INTEGER, Number
+
+Values = Mapping[str, float]
+"""What one unit of each asset is worth, in dollars."""
+
+PLAY_DOLLARS: Final = 100_000
+"""What an account gets of each asset."""
+_SUPPLY_DOLLARS: Final = 10**10
+"""So much of each asset should fit 64 bits."""
+_LEAST_SUPPLY_DOLLARS: Final = 10**8
+_USUAL_DECIMALS: Final = 8
+_USUAL_TICKS: Final = 10_000
+"""The price of an asset that `_KNOWN` lacks."""
+
+CURRENCIES: Final[Values] = {
+    **dict.fromkeys(("USD", "USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI"), 1.0),
+    "EUR": 1.1,
+    "GBP": 1.3,
+}
+"""Their values never wander."""
+_KNOWN: Final[Values] = {**CURRENCIES, "BTC": 60_000.0, "ETH": 3_000.0, "BNB": 600.0, "SOL": 150.0, "SHIB": 0.00002}
+
+
+class Markets(NamedTuple):
+    """What a sandbox is founded with. Instruments without assets are listed, but have no traders."""
+
+    assets: tuple[AddAsset, ...]
+    instruments: tuple[AddInstrument, ...]
+    deposits: tuple[Deposit, ...] = ()
+
+
+class Pair(NamedTuple):
+    """The assets of a symbol, and its smallest step of the price."""
+
+    base: str
+    quote: str
+    tick: float
+
+
+def pairs_of(instruments: Iterable[AddInstrument]) -> dict[str, Pair]:
+    """By symbol, of the instruments that have assets."""
+    return {
+        one.symbol: Pair(one.base_asset, one.quote_asset, one.tick_size.mantissa / 10**one.tick_size.decimals)
+        for one in instruments
+        if one.base_asset is not None and one.quote_asset is not None
+    }
+
+
+def like_binance(symbol: str, base: str, quote: str, tick: Decimal, lot: Decimal, **limits: object) -> AddInstrument:
+    """An instrument with Binance's fees and its prevention of self-trades. Raises InvalidCommandError."""
+    tick, lot = tick.normalize(), lot.normalize()
+    fields = {
+        "symbol": symbol,
+        "base_asset": base,
+        "quote_asset": quote,
+        "price_decimals": _decimals_of(tick),
+        "quantity_decimals": _decimals_of(lot),
+        "tick_size": f"{tick:f}",
+        "lot_size": f"{lot:f}",
+        "maker_fee": "0.1",
+        "taker_fee": "0.1",
+        "fee_asset": "received",
+        "self_trade_prevention": "cancel_oldest",
+    }
+    instrument = command_from_fields("add_instrument", fields | limits)
+    assert isinstance(instrument, AddInstrument)
+    return instrument
+
+
+def _decimals_of(step: Decimal) -> int:
+    return max(0, -int(step.as_tuple().exponent))
+
+
+USUAL_LIMITS: Final = {"price_band": "80", "max_open_orders": 200}
+"""Binance refuses prices below a fifth of the market's."""
+
+
+def usual_instruments() -> list[AddInstrument]:
+    return [
+        like_binance(
+            base + quote,
+            base,
+            quote,
+            Decimal(tick),
+            Decimal(lot),
+            max_quantity=max_quantity,
+            min_notional=min_notional,
+            max_notional="9000000",
+            **USUAL_LIMITS,
+        )
+        for base, quote, tick, lot, max_quantity, min_notional in (
+            ("BTC", "USDT", "0.01", "0.00001", "9000", "5"),
+            ("ETH", "USDT", "0.01", "0.0001", "9000", "5"),
+            ("ETH", "BTC", "0.00001", "0.0001", "100000", "0.0001"),
+        )
+    ]
+
+
+def for_prices(symbol: str, base: str, quote: str, first_price: Decimal, decimals: int) -> AddInstrument:
+    """An instrument for recorded prices with so many decimals. A lot is worth a dollar at most."""
+    tick = Decimal(10) ** max(min(-decimals, first_price.adjusted() - 3), first_price.adjusted() - 7)
+    quote_value = _KNOWN.get(quote, 1.0)
+    lot = Decimal(10) ** min(0, math.floor(-math.log10(float(first_price) * quote_value)))
+    least = Decimal(10) ** math.floor(-math.log10(quote_value) + 0.5)
+    return like_binance(symbol, base, quote, tick, lot, min_notional=f"{max(least, tick * lot):f}", **USUAL_LIMITS)
+
+
+def values_of(pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> dict[str, float]:
+    """The values at the start, at which these symbols have these `prices`."""
+    assets = dict.fromkeys(asset for pair in pairs.values() for asset in (pair.base, pair.quote))
+    values = {asset: _KNOWN[asset] for asset in assets if asset in _KNOWN}
+    while open_pairs := [pair for pair in pairs.values() if pair.base not in values or pair.quote not in values]:
+        base, quote, tick = next((pair for pair in open_pairs if values.keys() & pair[:2]), open_pairs[0])
+        if base in values:
+            values[quote] = values[base] / (_USUAL_TICKS * tick)
+        else:
+            values[base] = values.setdefault(quote, 1.0) * _USUAL_TICKS * tick
+    fit_values(values, pairs, prices)
+    return values
+
+
+def fit_values(values: dict[str, float], pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> None:
+    """Changes the values so that these symbols have these prices. The base asset gives way, unless it has already."""
+    fitted: set[str] = set()
+    for symbol in sorted(prices, key=lambda symbol: pairs[symbol].quote not in CURRENCIES):
+        base, quote, _ = pairs[symbol]
+        if base not in fitted:
+            values[base] = values[quote] * prices[symbol]
+        elif quote not in fitted:
+            values[quote] = values[base] / prices[symbol]
+        fitted |= {base, quote}
+
+
+def assets_for(instruments: Sequence[AddInstrument], values: Values) -> tuple[AddAsset, ...]:
+    """Each asset gets eight decimals: more if a tick times a lot needs them, and fewer if it is very cheap."""
+    decimals = {
+        asset: max(0, min(_USUAL_DECIMALS, math.floor(math.log10(MAX_INTEGER * value / _SUPPLY_DOLLARS))))
+        for asset, value in values.items()
+    }
+    for one in instruments:
+        assert one.base_asset is not None
+        assert one.quote_asset is not None
+        decimals[one.base_asset] = max(decimals[one.base_asset], one.quantity_decimals)
+        decimals[one.quote_asset] = max(decimals[one.quote_asset], one.price_decimals + one.quantity_decimals)
+    return tuple(AddAsset(asset, count) for asset, count in decimals.items())
+
+
+def check_supply(assets: Iterable[AddAsset], values: Values) -> None:
+    """Raises ConfigError if an asset has so many decimals that the money of the traders does not fit 64 bits."""
+    for asset in assets:
+        if asset.asset in values and MAX_INTEGER / 10**asset.decimals * values[asset.asset] < _LEAST_SUPPLY_DOLLARS:
+            raise ConfigError(
+                f"{asset.asset} has {asset.decimals} decimals, so all accounts together can have only "
+                f"{MAX_INTEGER // 10**asset.decimals:,}, which is too little for the traders; give it fewer decimals, "
+                "or leave out the symbols that need so many"
+            )
+
+
+def deposits_for(
+    account: str, assets: Mapping[str, AddAsset | AssetRecord], values: Values, dollars: int = PLAY_DOLLARS
+) -> list[Deposit]:
+    """About so many dollars of each asset, in round numbers. If they are sent again, they count once."""
+    deposits = []
+    for asset, value in values.items():
+        decimals = assets[asset].decimals
+        amount = Decimal(dollars if asset in CURRENCIES else f"{dollars / value:.2g}")
+        units = max(1, min(int(amount * 10**decimals), MAX_INTEGER // 8))
+        deposits.append(Deposit(account, asset, Number(units, decimals).in_lowest_terms(), f"play-money-{asset}"))
+    return deposits

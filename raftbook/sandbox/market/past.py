@@ -1,0 +1,80 @@
+"""The trades before the start, so that indicators have candles at once. Pure.
+
+They go through the engine, like all others. A new exchange has the log time 0, so its entries can have any time.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from random import Random
+from typing import Final
+
+from raftbook.engine.exchange import Exchange
+from raftbook.sandbox.market.markets import Pair, Values
+from raftbook.sandbox.market.prices import Prices
+from raftbook.sandbox.market.traders import Traders, step_towards, units_of
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.types import Side
+
+_NS: Final = 10**9
+_CANDLES: Final = ((60, 1_000), (300, 1_000), (900, 1_000), (3_600, 1_000), (86_400, 365))
+"""At least so many candles of each length in seconds have trades, besides the present one."""
+_DOLLARS_PER_S: Final = 600
+"""In each of the four trades of a candle. So the past has about the volume of the present."""
+_MOST_DOLLARS: Final = 2_000_000
+_ENTRIES_BETWEEN_TRANSFERS: Final = 16
+
+
+def earliest(now: int) -> int:
+    """A time in ns before all trades of the past."""
+    length_s, candles = _CANDLES[-1]
+    return now - (candles + 2) * length_s * _NS
+
+
+def past(
+    exchange: Exchange, pairs: Mapping[str, Pair], prices: Mapping[str, float], values: Values, seed: object, now: int
+) -> Iterator[tuple[int, list[Command]]]:
+    """Entries with their times, which end `now` at `prices`, with quotes. Execute each before you ask for the next."""
+    traders, draw = Traders(values, f"past {seed}"), Random(f"past {seed}")  # noqa: S311 (repeatable numbers are wanted)
+    makers = {symbol: traders.orders(exchange, symbol) for symbol in pairs}
+    instruments = {symbol: exchange.instruments[symbol] for symbol in pairs}
+    lasts: dict[str, int] = {}
+    walk = Prices(pairs, values, f"past {seed}")
+    for number, (time, length_s, wanted) in enumerate(reversed([*_backwards(walk, draw, now)])):
+        commands: list[Command] = []
+        for symbol, orders in makers.items():
+            instrument = instruments[symbol]
+            price = units_of(wanted[symbol], instrument)
+            last = lasts.get(symbol, price)
+            lasts[symbol] = price = step_towards(last, price, instrument)
+            dollars = min(_MOST_DOLLARS, _DOLLARS_PER_S * length_s) * (0.2 + draw.random())
+            commands += orders.trade(Side.BUY if price < last else Side.SELL, price, dollars)
+            if number % _ENTRIES_BETWEEN_TRANSFERS == 0:
+                commands += orders.transfers()
+        yield time, commands
+    for symbol, instrument in instruments.items():
+        for commands in traders.move(lambda: exchange, symbol, units_of(prices[symbol], instrument)):
+            yield now, commands
+
+
+def _backwards(prices: Prices, draw: Random, now: int) -> Iterator[tuple[int, int, dict[str, float]]]:
+    """The time, the length of its candle and the prices, newest first: close, the two extremes, and open."""
+    now_s = now // _NS
+    end_s = now_s // 60 * 60 + 60
+    for place, (length_s, candles) in enumerate(_CANDLES):
+        longer_s = _CANDLES[min(place + 1, len(_CANDLES) - 1)][0]
+        first_s = (now_s - candles * length_s) // longer_s * longer_s
+        for start_s in range(end_s - length_s, first_s - 1, -length_s):
+            closes = prices.all()
+            prices.wander(length_s)
+            opens = prices.all()
+            wicks = [abs(draw.gauss(0, 0.6)) for _ in range(2)]
+            early, late = {}, {}
+            for symbol, close in closes.items():
+                ratio = close / opens[symbol]
+                usual = math.copysign(0.0001 * math.sqrt(length_s), ratio - 1) if ratio != 1 else 0.0
+                early[symbol], late[symbol] = opens[symbol] * (1 - usual * wicks[0]), close * (1 + usual * wicks[1])
+            for quarter, wanted in ((3, closes), (2, late), (1, early), (0, opens)):
+                yield min(now, start_s * _NS + quarter * length_s * _NS // 4), length_s, wanted
+        end_s = first_s

@@ -1,0 +1,103 @@
+"""Where the prices should be. Pure.
+
+Each asset has a value. A symbol's price is the value of its base divided by that of its quote, so cross rates agree.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from decimal import Decimal
+from random import Random
+from typing import Final
+
+from raftbook.errors import ProblemError
+from raftbook.sandbox.market.markets import CURRENCIES, Pair, Values, fit_values
+from raftbook.vocabulary.commands import AddInstrument
+
+_DAILY_MOVE: Final = 0.025
+"""The standard deviation of a usual day."""
+_SHARED: Final = 0.7
+"""How much assets move together."""
+_PHASE_S: Final = 600.0
+"""About how long the market stays quiet or wild."""
+_WILDNESS: Final = 0.5
+_WIDEST_MOVE: Final = 1_000
+"""A user can move a price to so many times the first one, or that part of it."""
+_MOST_POINTS: Final = 8
+"""If more recorded prices are due at once, only the lowest, the highest and the last are traded."""
+
+
+class Prices:
+    """The same seed gives the same path. A symbol in `fixed` stays at its price there, until `set` changes that."""
+
+    def __init__(self, pairs: Mapping[str, Pair], values: Values, seed: object) -> None:
+        self.pairs = pairs
+        self.values = dict(values)
+        self.fixed: dict[str, float] = {}
+        self._random = Random(f"prices {seed}")  # noqa: S311 (repeatable numbers are wanted)
+        self._wildness = 0.0
+        bases = dict.fromkeys(pair.base for pair in pairs.values())
+        self._wandering = [asset for asset in bases if asset not in CURRENCIES]
+
+    def of(self, symbol: str) -> float:
+        base, quote, _ = self.pairs[symbol]
+        return self.fixed.get(symbol) or self.values[base] / self.values[quote]
+
+    def all(self) -> dict[str, float]:
+        return {symbol: self.of(symbol) for symbol in self.pairs}
+
+    def set(self, symbol: str, price: float) -> None:
+        """Other symbols with its base asset follow."""
+        if symbol in self.fixed:
+            self.fixed[symbol] = price
+        else:
+            fit_values(self.values, self.pairs, {symbol: price})
+        fit_values(self.values, self.pairs, self.fixed)
+
+    def wander(self, duration_s: float) -> None:
+        draw = self._random.gauss
+        kept = math.exp(-duration_s / _PHASE_S)
+        self._wildness = kept * self._wildness + math.sqrt(1 - kept**2) * draw(0, _WILDNESS)
+        move = _DAILY_MOVE * math.sqrt(duration_s / 86_400) * math.exp(self._wildness)
+        shared = draw(0, move * math.sqrt(_SHARED))
+        for asset in self._wandering:
+            self.values[asset] *= math.exp(shared + draw(0, move * math.sqrt(1 - _SHARED)))
+        if self.fixed:
+            fit_values(self.values, self.pairs, self.fixed)
+
+
+def checked_price(price: Decimal, instrument: AddInstrument, first_price: float) -> float:
+    """A price that a user asks for. Raises a 400 problem unless the traders can move the market there."""
+    tick = Decimal(instrument.tick_size.mantissa).scaleb(-instrument.tick_size.decimals)
+    lowest, highest = max(float(tick), first_price / _WIDEST_MOVE), first_price * _WIDEST_MOVE
+    if not (price.is_finite() and lowest <= float(price) <= highest):
+        limits = " to ".join(f"{round(limit / float(tick)) * tick:f}" for limit in (lowest, highest))
+        raise ProblemError(400, "malformed", f"price: give one from {limits} for {instrument.symbol}")
+    if price % tick:
+        nearest = (price / tick).to_integral_value() * tick
+        detail = f"price: {instrument.symbol} has a tick of {tick:f}; give a multiple of it, such as {nearest:f}"
+        raise ProblemError(400, "malformed", detail)
+    return float(price)
+
+
+class Playback:
+    """Plays `points`: recorded prices, each after the seconds since the first."""
+
+    def __init__(self, points: Iterator[tuple[float, float]]) -> None:
+        self._points = points
+        self._next = next(points, None)
+        self._played_s = 0.0
+
+    def advance(self, duration_s: float) -> list[float]:
+        """The prices to trade now, in their order. They include the lowest, the highest and the last of this time."""
+        self._played_s += duration_s
+        due: list[float] = []
+        while self._next is not None and self._next[0] <= self._played_s:
+            if due[-1:] != [self._next[1]]:
+                due.append(self._next[1])
+            if len(due) > _MOST_POINTS:
+                places = {due.index(min(due)), due.index(max(due)), len(due) - 1}
+                due = [due[place] for place in sorted(places)]
+            self._next = next(self._points, None)
+        return due

@@ -1,0 +1,173 @@
+"""The process of a sandbox's node. It does what the director calls, and ends when the director does."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import socket
+import sys
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from raftbook.config.cluster import Config
+from raftbook.config.cluster_file import parse_config
+from raftbook.errors import NoQuorumError
+from raftbook.json_format import decimal_text
+from raftbook.listening import ListenAddress
+from raftbook.logs import configure_logs
+from raftbook.member.storage_folder import StorageFolder
+from raftbook.process.node import halt_on_unhandled, transport_of
+from raftbook.process.node_app import NodeApp
+from raftbook.process.running import new_event_loop, raise_descriptor_limit
+from raftbook.sandbox.link import Link
+from raftbook.sandbox.market.markets import Values
+from raftbook.sandbox.market.traders import TRADERS, Traders, units_of
+from raftbook.sandbox.nodes.layer import Layer
+from raftbook.sandbox.nodes.service import WAIT_S, SandboxService
+from raftbook.sandbox.nodes.steering import steering_door
+from raftbook.server.server import BoundedServer
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.events import OrderState
+from raftbook.vocabulary.records import Instrument
+
+_POLL_S: Final = 0.002
+_READY_S: Final = 60.0
+_ORDERS_TOLD: Final = 20
+_CALLS: Final = ("open", "close", "live", "move", "catch_up", "status", "expect_faults", "disconnect", "report")
+
+
+class Node:
+    def __init__(self, node_id: str, director: Link) -> None:
+        self._node_id = node_id
+        self._director = director
+        self._layer = Layer(director)
+        self._server: BoundedServer | None = None
+        self._opened = contextlib.AsyncExitStack()
+        self._config: Config
+        self._service: SandboxService
+        self._traders: Traders
+
+    async def open(self, configuration: str, values: Values, seed: int, resets: int, beginning: str | None) -> None:
+        """Starts from a copy of its folder in `beginning`, or else from its own. Returns when it answers."""
+        node_id = self._node_id
+        self._config = config = parse_config(configuration, file="sandbox", environ={})
+        node, path = config.node(node_id), config.node_folder(node_id)
+        if beginning is not None:
+            shutil.rmtree(path, ignore_errors=True)
+            shutil.copytree(config.node_folder(node_id, beginning), path)
+        folder = StorageFolder.open(path, config.cluster.name, node_id, config.cluster.durability.value)
+        self._opened.callback(folder.close)
+        self._service = service = SandboxService(config, node_id, folder, values)
+        self._traders = Traders(values, seed)
+        transport = transport_of(service, folder, ListenAddress.for_peers(node_id, node.peer).bind())
+        self._opened.push_async_callback(transport.stop)
+        service.attach_quickly(transport)
+        self._server = server = self._server or BoundedServer(lambda _: self._layer, config.limits)
+        app = NodeApp(service, server.figures, [steering_door(self._director, node_id)])
+        await transport.start()
+        service.start()
+        self._opened.push_async_callback(service.stop)
+        await self._wait_until_ready()
+        self._layer.open(app, service, resets)
+        if not server.started:
+            server.server_state.run(server.serve([ListenAddress.for_clients(node_id, node.api).bind()]))
+            await asyncio.sleep(0)
+
+    async def _wait_until_ready(self) -> None:
+        deadline = self._service.clock() + _READY_S
+        while not self._service.ready:
+            if self._service.clock() > deadline:
+                raise NoQuorumError(f"{self._node_id} has found no leader in {_READY_S:g} s")
+            await asyncio.sleep(_POLL_S)
+
+    async def close(self) -> None:
+        self._layer.close()
+        await self._opened.aclose()
+
+    # The traders.
+
+    async def live(self, prices: Mapping[str, float]) -> tuple[dict[str, float], int]:
+        """One step of the traders. Returns the prices that users have pushed, and the number of commands."""
+        exchange = self._service.state.exchange
+        pushed: dict[str, float] = {}
+        commands: list[Command] = []
+        for symbol, price in prices.items():
+            instrument = exchange.instruments[symbol]
+            wanted = units_of(price, instrument)
+            if (fair := self._traders.fair_price(exchange, symbol, wanted)) != wanted:
+                pushed[symbol] = fair / 10**instrument.price_decimals
+            commands += self._traders.live(exchange, symbol, fair)
+        await self._service.submit_own(commands)
+        return pushed, len(commands)
+
+    async def move(self, symbol: str, price: float) -> int:
+        """Returns the log index at which the last trade has this price."""
+        service = self._service
+        if len(self._config.nodes) > 1:
+            await service.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.
+        target = units_of(price, service.state.exchange.instruments[symbol])
+        for commands in self._traders.move(lambda: service.state.exchange, symbol, target):
+            if not await service.submit_own(commands):
+                raise NoQuorumError("the sandbox has no leader, so the price may have moved only in part; try again")
+        return service.state.index
+
+    # What else the director asks.
+
+    async def catch_up(self, index: int) -> None:
+        await self._service.wait_applied(index, timeout_s=WAIT_S)
+
+    async def status(self) -> dict[str, object]:
+        service = self._service
+        lasts = {
+            symbol: book.last_price / 10**book.instrument.price_decimals
+            for symbol, book in service.state.exchange.books.items()
+            if book.last_price is not None
+        }
+        return {"leader": service.status().leader if service.ready else None, "prices": lasts}
+
+    async def expect_faults(self, has_faults: bool) -> None:
+        self._layer.has_faults = has_faults
+
+    async def disconnect(self, path: str) -> None:
+        self._layer.disconnect(path)
+
+    async def report(self) -> tuple[list[str], list[str]]:
+        """The latest orders of users, and this node's latest refusals."""
+        exchange = self._service.state.exchange
+        accounts = [account for account in exchange.funds.transfers if account not in TRADERS]
+        orders = [order for account in accounts for order in exchange.orders(account, open_only=False)[-_ORDERS_TOLD:]]
+        latest = sorted(orders, key=lambda order: order.order_id)[-_ORDERS_TOLD:]
+        return [_told(order, exchange.instruments[order.symbol]) for order in latest], [*self._service.refusals]
+
+
+def _told(order: OrderState, instrument: Instrument) -> str:
+    """Such as `bot sl-1: sell 0.5 BTCUSDT stop, stop price 57000.00, filled (0.5 traded)`."""
+    quantity = partial(decimal_text, decimals=instrument.quantity_decimals)
+    prices = {"price": order.price, "stop price": order.stop_price}
+    terms = [f"{name} {decimal_text(price, instrument.price_decimals)}" for name, price in prices.items() if price]
+    what = f"{order.side.label} {quantity(order.quantity)} {order.symbol} {order.order_type.label}"
+    status = f"{order.status.label} ({quantity(order.filled_quantity)} traded)"
+    return f"{order.account} {order.client_order_id}: {', '.join([what, *terms, status])}"
+
+
+async def _serve(node_id: str, connection: socket.socket) -> None:
+    asyncio.get_running_loop().set_exception_handler(halt_on_unhandled)
+    link = await Link.over(connection)
+    node = Node(node_id, link)
+    await link.serve({name: getattr(node, name) for name in _CALLS})
+    os._exit(0)  # Nothing of a sandbox is kept.
+
+
+def main() -> None:
+    """The director gives the id of the node, and the number of a socket."""
+    configure_logs(sys.argv[1], os.environ)
+    raise_descriptor_limit()
+    with asyncio.Runner(loop_factory=new_event_loop) as runner:
+        runner.run(_serve(sys.argv[1], socket.socket(fileno=int(sys.argv[2]))))
+
+
+if __name__ == "__main__":
+    main()

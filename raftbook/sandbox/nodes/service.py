@@ -1,0 +1,138 @@
+"""What the service of a sandbox does otherwise than that of other nodes."""
+
+from __future__ import annotations
+
+import gc
+import os
+import random
+import signal
+import socket
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from contextvars import ContextVar
+from typing import Final
+
+from raftbook.binary_format.orders import Submission
+from raftbook.config.cluster import Config
+from raftbook.history import process as history_process
+from raftbook.member.storage_folder import StorageFolder
+from raftbook.node.forked_child import KEPT_DESCRIPTOR, fork_child
+from raftbook.node.history_keeper import HistoryKeeper
+from raftbook.node.service import NodeService
+from raftbook.process.node import halt
+from raftbook.replication.network.transport import TcpPeerTransport
+from raftbook.sandbox.market.markets import Values, deposits_for
+from raftbook.vocabulary.commands import Command, Deposit
+from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.types import IDENTIFIER_PATTERN
+
+WAIT_S: Final = 6.0
+"""For the answer to a command. It is valid for 5 s."""
+_REFUSALS_KEPT: Final = 20
+
+clock_ahead_ns: Final[ContextVar[Sequence[int]]] = ContextVar("clock_ahead_ns", default=())
+"""For the request at work. It is a list, so that it can be emptied for timers that outlive the request."""
+
+
+class SandboxService(NodeService):
+    """It gives new accounts play money, and keeps the latest `refusals` as sentences."""
+
+    def __init__(self, config: Config, node_id: str, folder: StorageFolder, values: Values) -> None:
+        self._values = values
+        self._early_s = 0.0
+        self.refusals: deque[str] = deque(maxlen=_REFUSALS_KEPT)
+        super().__init__(
+            config,
+            node_id,
+            folder,
+            on_failure=halt,
+            random_source=random.Random(),  # noqa: S311 (it draws timeouts)
+            clock=lambda: time.monotonic() - self._early_s,
+            new_history=_ForkedHistory,
+        )
+
+    def attach_quickly(self, transport: TcpPeerTransport) -> None:
+        """A node that is alone needs to wait for no leader. So it acts as if it had waited already."""
+        self._early_s = self.config.raft.election_timeout_max_s if len(self.config.nodes) == 1 else 0.0
+        self.attach(transport)
+        self._early_s = 0.0
+
+    @property
+    def log_time_now(self) -> int:
+        """Doors see the clock of a fault. Log time itself could never go back again."""
+        return super().log_time_now + sum(clock_ahead_ns.get())
+
+    def play_money(self, accounts: Iterable[str]) -> list[Deposit]:
+        """For those that have never got any money."""
+        exchange = self.state.exchange
+        fee_accounts = {instrument.fee_account for instrument in exchange.instruments.values()}
+        return [
+            deposit
+            for account in dict.fromkeys(accounts)
+            if account not in exchange.funds.transfers
+            and account not in fee_accounts
+            and IDENTIFIER_PATTERN.fullmatch(account)
+            for deposit in deposits_for(account, exchange.assets, self._values)
+        ]
+
+    async def submit_own(self, commands: Sequence[Command]) -> bool:
+        """Commands of the sandbox itself. Returns whether all were executed."""
+        return not commands or (await super().submit(commands, wait_s=WAIT_S))[-1].execution is not None
+
+    async def submit(self, commands: Sequence[Command], *, wait_s: float) -> list[Report]:
+        self._open_accounts(commands)
+        reports = await super().submit(commands, wait_s=wait_s)
+        self._note_refusals(reports)
+        return reports
+
+    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
+        def reported(reports: Sequence[Report]) -> None:
+            self._note_refusals(reports)
+            on_reports(reports)
+
+        self._open_accounts(commands)
+        return super().enter(commands, reported)
+
+    def _open_accounts(self, commands: Sequence[Submission]) -> None:
+        """The commands of one node are executed in their order, so the money is there first."""
+        if deposits := self.play_money(getattr(command, "account", None) or "" for command in commands):
+            super().enter(deposits, lambda _: None)
+
+    def _note_refusals(self, reports: Sequence[Report]) -> None:
+        for report in reports:
+            execution = report.execution
+            if (
+                execution is not None
+                and not execution.accepted
+                and isinstance(event := execution.events[-1], Rejection)
+            ):
+                names = (getattr(event.command, name, None) for name in ("account", "symbol", "client_order_id"))
+                told = " ".join([type(event.command).__name__, *filter(None, names)])
+                self.refusals.append(f"{told}: {event.reason}" + (f" ({event.detail})" if event.detail else ""))
+
+
+class _Fork:
+    def __init__(self, process_id: int) -> None:
+        self._process_id = process_id
+
+    def kill(self) -> None:
+        os.kill(self._process_id, signal.SIGKILL)
+
+    def wait(self) -> int:
+        return os.waitpid(self._process_id, 0)[1]
+
+
+class _ForkedHistory(HistoryKeeper):
+    """Its process is a fork. The imports of a new one would be most of what a reset costs."""
+
+    def _start_process(self, connection: socket.socket) -> _Fork:
+        node_process_id = os.getpid()
+
+        def work() -> None:
+            gc.freeze()
+            gc.enable()
+            history_process.serve(KEPT_DESCRIPTOR, self._settings, node_process_id)
+
+        return _Fork(fork_child(work, keep=connection.fileno()))

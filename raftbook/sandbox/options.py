@@ -1,0 +1,34 @@
+"""What a user can ask of a sandbox. plan.py checks it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Options(NamedTuple):
+    """As the options of `raftbook sandbox`. Without a `seed`, one is drawn."""
+
+    port: int = 0
+    seed: int | None = None
+    still: bool = False
+    nodes: int = 1
+    config: str | None = None
+    exchange_info: str | None = None
+    symbols: tuple[str, ...] = ()
+    prices: tuple[str, ...] = ()
+    speed: float = 1.0
+
+
+def ccxt_addresses(url: str) -> dict[str, object]:
+    """What replaces all of `exchange.urls["api"]`. An address that stayed there would lead to Binance."""
+    stream = url.replace("http", "ws", 1)
+    return {
+        "public": f"{url}/api/v3",
+        "private": f"{url}/api/v3",
+        "sapi": f"{url}/sapi/v1",
+        "ws": {"spot": f"{stream}/ws", "ws-api": {"spot": f"{stream}/ws-api/v3"}},
+    }
+
+
+CCXT_OPTIONS = {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False, "fetchCurrencies": False}
+"""With these, ccxt asks only for spot markets."""

@@ -1,0 +1,171 @@
+"""What a user asks of a sandbox, and the plan that follows. All faults of options and files show here."""
+
+from __future__ import annotations
+
+import math
+import secrets
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftbook.config.cluster import (
+    BinanceConfig,
+    ClusterConfig,
+    Config,
+    Durability,
+    LimitsConfig,
+    NodeConfig,
+)
+from raftbook.config.cluster_file import load_config
+from raftbook.errors import AddressInUseError, ConfigError, InvalidCommandError
+from raftbook.price_files import Recording, assets_of, read_recording
+from raftbook.sandbox.market.exchange_info import check_symbols, read_exchange_info
+from raftbook.sandbox.market.markets import (
+    Markets,
+    Pair,
+    Values,
+    assets_for,
+    check_supply,
+    for_prices,
+    pairs_of,
+    usual_instruments,
+    values_of,
+)
+from raftbook.sandbox.options import Options
+from raftbook.trial.local_cluster import are_free, free_ports
+from raftbook.vocabulary.commands import AddInstrument
+
+MOST_SYMBOLS: Final = 50
+"""The past of each takes about half a second to trade."""
+_MOST_NODES: Final = 9
+_MOST_SPEED: Final = 1_000_000
+_LEAST_TICKS: Final = 10
+_RESERVE_BYTES: Final = 1 << 20
+_HOST: Final = "127.0.0.1"
+
+
+class Plan(NamedTuple):
+    """`config` is that of the nodes. `prices` and `values` are those at the start."""
+
+    config: Config
+    pairs: dict[str, Pair]
+    values: Values
+    prices: dict[str, float]
+    recordings: dict[str, Recording]
+    seed: int
+    is_still: bool
+    speed: float
+
+
+def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> Plan:
+    """The sandbox keeps its files in `folder`. `markets` replace the usual ones. Raises a RaftbookError."""
+    _check(options)
+    addresses = _nodes(options)
+    wanted = [*dict.fromkeys(symbol.strip() for symbol in options.symbols)]
+    limits = LimitsConfig(storage_reserve_bytes=_RESERVE_BYTES)
+    if options.config is not None:
+        given = load_config(options.config, {})
+        markets, limits = Markets(given.assets, given.instruments, given.deposits), given.limits
+    if options.exchange_info is not None:
+        instruments = read_exchange_info(Path(options.exchange_info), wanted)
+    else:
+        instruments = usual_instruments() if markets is None else list(markets.instruments)
+    may_add = markets is None and options.exchange_info is None
+    recordings = _recordings(options.prices, instruments, wanted, folder, may_add=may_add)
+    if wanted:
+        check_symbols(
+            wanted, [one.symbol for one in instruments], options.config or "without --exchange-info, a sandbox"
+        )
+        instruments = [one for one in instruments if one.symbol in wanted]
+    pairs = pairs_of(instruments)
+    _check_pairs(pairs, recordings)
+    first_prices = {symbol: float(recording.first_price) for symbol, recording in recordings.items()}
+    values = values_of(pairs, first_prices)
+    assets = assets_for(instruments, values) if markets is None else markets.assets
+    check_supply(assets, values)
+    config = Config(
+        cluster=ClusterConfig(name="sandbox", data_dir=str(folder / "data"), durability=Durability.OS),
+        nodes=addresses,
+        assets=assets,
+        instruments=tuple(instruments),
+        deposits=() if markets is None else markets.deposits,
+        limits=limits,
+        binance=BinanceConfig(enabled=True, strict=True),
+    )
+    prices = {symbol: values[pair.base] / values[pair.quote] for symbol, pair in pairs.items()} | first_prices
+    seed = secrets.randbelow(1_000_000) if options.seed is None else options.seed
+    return Plan(config, pairs, values, prices, recordings, seed, options.still, options.speed)
+
+
+def _check(options: Options) -> None:
+    if not 1 <= options.nodes <= _MOST_NODES:
+        raise ConfigError(f"--nodes: a sandbox has 1 to {_MOST_NODES} nodes, not {options.nodes}")
+    if not 0 <= options.port <= 65_536 - options.nodes:
+        raise ConfigError(f"--port: {options.port} leaves no port for each node; give a lower one, or 0 for free ones")
+    if not (math.isfinite(options.speed) and 0 < options.speed <= _MOST_SPEED):
+        raise ConfigError(f"--speed: give a number above 0 and up to {_MOST_SPEED:,}")
+    if options.config is not None and options.exchange_info is not None:
+        raise ConfigError("--config and --exchange-info both say what is traded; leave one out")
+    if options.still and (options.prices or options.speed != 1):
+        raise ConfigError("--prices and --speed need a market that moves; leave them out, or --still")
+
+
+def _nodes(options: Options) -> tuple[NodeConfig, ...]:
+    """Clients get the ports from `port` on."""
+    ports = [*range(options.port, options.port + options.nodes)] if options.port else free_ports(options.nodes)
+    for port in ports:
+        if not are_free([port]):
+            raise AddressInUseError(
+                f"cannot listen on {_HOST}:{port}; stop what uses this port, or give another --port (0 takes free ones)"
+            )
+    return tuple(
+        NodeConfig(id=f"n{number}", peer_address=f"{_HOST}:{peer}", api_address=f"{_HOST}:{port}")
+        for number, (port, peer) in enumerate(zip(ports, free_ports(len(ports), besides=ports), strict=True), 1)
+    )
+
+
+def _recordings(
+    given: Sequence[str], instruments: list[AddInstrument], wanted: Sequence[str], folder: Path, *, may_add: bool
+) -> dict[str, Recording]:
+    """By symbol. If it `may_add`, `instruments` gets those that are missing."""
+    recordings: dict[str, Recording] = {}
+    for number, text in enumerate(given):
+        name, file = ("", text) if "=" not in text or Path(text).exists() else text.split("=", 1)
+        recording = read_recording(Path(file).expanduser(), folder / f"prices-{number}")
+        known = [one.symbol for one in instruments]
+        assets = assets_of(name) if name else recording.assets
+        symbol = name if name in known else "".join(assets) if assets else name or recording.symbol or ""
+        if symbol not in known and not name and assets is None and len(wanted or known) == 1:
+            (symbol,) = wanted or known
+        if symbol not in known:
+            if assets is None or not may_add:
+                raise ConfigError(
+                    f"the sandbox has no symbol {symbol[:40]!r} for {file}; name one, as in --prices "
+                    f"{(known or ['SYMBOL'])[0]}={file}" + (", or a new one, as in XRP/ETH=" if may_add else "")
+                )
+            try:
+                instruments.append(for_prices(symbol, *assets, recording.first_price, recording.decimals))
+            except InvalidCommandError as error:
+                raise ConfigError(f"{file} cannot be played as {symbol[:40]!r} ({error}); give SYMBOL=FILE") from error
+        if symbol in recordings:
+            raise ConfigError(f"two files of --prices are for {symbol}; join them into one, or name another symbol")
+        recordings[symbol] = recording
+    return recordings
+
+
+def _check_pairs(pairs: dict[str, Pair], recordings: dict[str, Recording]) -> None:
+    if not pairs:
+        raise ConfigError("no instrument has a base_asset and a quote_asset; use a configuration with money, as `spot`")
+    if len(pairs) > MOST_SYMBOLS:
+        raise ConfigError(
+            f"these are {len(pairs):,} symbols, and a sandbox has at most {MOST_SYMBOLS}; choose some, as in --symbols "
+            f"{','.join([*pairs][:2])}"
+        )
+    for symbol, recording in recordings.items():
+        if symbol not in pairs:
+            raise ConfigError(f"--prices is for {symbol}, which has no assets or is not in --symbols; add it there")
+        if recording.first_price < _LEAST_TICKS * pairs[symbol].tick:
+            raise ConfigError(
+                f"the prices for {symbol} begin at {recording.first_price:f}, which is too fine for its tick of "
+                f"{pairs[symbol].tick:g}; name another symbol, as in --prices XRP/ETH=FILE"
+            )

@@ -1,0 +1,49 @@
+"""The fixture `raftbook_sandbox`. Every run of pytest imports this file, so it imports nothing of weight."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raftbook.errors import RaftbookError
+
+if TYPE_CHECKING:
+    from raftbook.sandbox.handle import Sandbox
+
+
+@pytest.fixture(scope="session")
+def raftbook_sandbox_options() -> dict[str, object]:
+    """The parameters of the sandbox. Override this fixture in conftest.py to get other markets, or three nodes."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def _raftbook_sandbox_process(raftbook_sandbox_options: dict[str, object]) -> Iterator[Sandbox]:
+    from raftbook.sandbox.handle import Sandbox  # noqa: PLC0415 (see above)
+
+    with Sandbox(**raftbook_sandbox_options) as sandbox:  # type: ignore[arg-type]
+        yield sandbox
+
+
+@pytest.fixture
+def raftbook_sandbox(_raftbook_sandbox_process: Sandbox) -> Iterator[Sandbox]:
+    """A still sandbox, as it was at its start. All tests of a process share it."""
+    _raftbook_sandbox_process.reset()
+    yield _raftbook_sandbox_process
+    _raftbook_sandbox_process.close_clients()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """A test that fails shows what its accounts did."""
+    report = yield
+    sandbox = (getattr(item, "funcargs", None) or {}).get("raftbook_sandbox")
+    if report.failed and report.when != "teardown" and hasattr(sandbox, "report"):
+        try:
+            told = sandbox.report()  # type: ignore[union-attr]
+        except RaftbookError as error:
+            told = str(error)
+        report.sections.append(("raftbook sandbox", told))
+    return report
