@@ -6,6 +6,7 @@ Client, door and desk are those of a cluster. Only the network and the replicate
 
     exchange.py     `in_memory`, and the methods that it has besides those of the blocking client
     link.py         passes the client's requests and streams to the door, without sockets
+    market.py       lets the traders of the sandbox act
     service.py      executes each command at once, in place of a node
     history.py      the history without its process and its file
     loop.py         an event loop that runs only during a call, and never waits

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import timedelta
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
+from functools import partial
 from itertools import islice
 from math import isfinite
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from raftbook.client.arguments import CommandLike, TimeLike, checked_commands, shortened, times
+from raftbook.client.arguments import CommandLike, NumberLike, TimeLike, checked_commands, shortened, texts, times
 from raftbook.client.blocking import Blocking, SyncClient
 from raftbook.client.pipelining import check_window
 from raftbook.client.plain_values import plain
@@ -18,6 +19,7 @@ from raftbook.config.cluster import Config
 from raftbook.config.cluster_file import load_config
 from raftbook.memory.link import MemoryClient
 from raftbook.memory.loop import InlineLoop
+from raftbook.memory.market import Market
 from raftbook.memory.service import MemoryService
 
 if TYPE_CHECKING:
@@ -34,13 +36,16 @@ class MemoryExchange(SyncClient):
 
     _runner: InlineLoop
 
-    def __init__(self, config: str | Path | Config = "spot", *, start: TimeLike = START) -> None:
+    def __init__(
+        self, config: str | Path | Config = "spot", *, start: TimeLike = START, traders: bool = False, seed: int = 0
+    ) -> None:
         loaded = config if isinstance(config, Config) else load_config(config, {})
         start_ns = int(times(start=start)["start"])
         if not 0 < start_ns <= _END_NS:
             raise ValueError(f"start: expected a time between 1970 and 2255; got {shortened(start)}")
         loop = InlineLoop()
         self._service = loop.call(lambda: MemoryService(loaded, start_ns))
+        self._market = loop.call(lambda: Market(self._service, plain(seed))) if traders else None
         Blocking.__init__(self, loop, MemoryClient(self._service))
 
     def close(self) -> None:
@@ -49,15 +54,36 @@ class MemoryExchange(SyncClient):
         self._service.history.close()
 
     def advance(self, seconds: float | timedelta) -> None:
-        """Moves the clock of the exchange forward. Orders expire at their times, and new candles begin."""
-        duration_ns = _nanoseconds(seconds)
-        if self.log_time_now + duration_ns > _END_NS:
-            raise ValueError(f"seconds: {seconds} would move the clock beyond the year 2255")
-        self._runner.call(lambda: self._pass_time(duration_ns))
+        """Moves the clock of the exchange forward. Orders expire at their times, and new candles begin.
 
-    def _pass_time(self, duration_ns: int) -> None:
-        self._service.pass_time(self.log_time_now + duration_ns)
-        self._runner.pass_time(duration_ns / _NS_PER_S)
+        The traders act meanwhile. The longer the time, the coarser their steps.
+        """
+        until_ns = self.log_time_now + _nanoseconds(seconds)
+        if until_ns > _END_NS:
+            raise ValueError(f"seconds: {seconds} would move the clock beyond the year 2255")
+        if self._market is not None:
+            for step_ns in self._market.steps_until(until_ns):
+                self._runner.call(partial(self._pass_time, step_ns))
+                self._runner.call(self._market.step)
+        self._runner.call(partial(self._pass_time, until_ns))
+
+    def _pass_time(self, until_ns: int) -> None:
+        if until_ns > self.log_time_now:  # Another thread may have gone further.
+            self._runner.pass_time((until_ns - self.log_time_now) / _NS_PER_S)
+            self._service.pass_time(until_ns)
+
+    def set_price(self, symbol: str, price: NumberLike) -> None:
+        """The traders move the price at once, by real trades. The last one has this price.
+
+        Orders on the way are filled, and stops are triggered. Raises ProblemError if the price cannot get there.
+        """
+        if self._market is None:
+            raise ValueError("this exchange has no traders; create one with raftbook.in_memory(traders=True)")
+        try:
+            number = Decimal(str(plain(price)))
+        except InvalidOperation:
+            raise ValueError(f"price: expected a number such as 54000; got {shortened(price)}") from None
+        self._runner.call(partial(self._market.set_price, texts(symbol=symbol)["symbol"], number))
 
     def pipeline(
         self,
@@ -84,12 +110,16 @@ def _nanoseconds(given: object) -> int:
     return round(Decimal(str(seconds)) * _NS_PER_S)
 
 
-def in_memory(config: str | Path | Config = "spot", *, start: TimeLike = START) -> MemoryExchange:
+def in_memory(
+    config: str | Path | Config = "spot", *, start: TimeLike = START, traders: bool = False, seed: int = 0
+) -> MemoryExchange:
     """Returns a new exchange that needs no process, socket or file. It has the methods of `raftbook.connect()`.
 
     `config` is the path of a configuration, or the name of a built-in one. Its assets, instruments and deposits are
     there at once. The clock begins at `start`, and only `advance` moves it. The same calls give the same answers.
 
+    With `traders`, the maker and the taker of the sandbox trade too. `seed` chooses the path of their prices.
+
     Raises ConfigError if the configuration is not valid.
     """
-    return MemoryExchange(config, start=start)
+    return MemoryExchange(config, start=start, traders=traders, seed=seed)

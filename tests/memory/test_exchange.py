@@ -15,6 +15,7 @@ from datetime import UTC, datetime, timedelta
 import httpx
 import numpy as np
 import pytest
+from msgspec.structs import replace
 
 import raftbook
 from raftbook.client import RaftbookClient
@@ -143,6 +144,49 @@ def test_feeds_have_all_that_happened_and_never_wait_for_ever(exchange):
     assert exchange.orders() == []
     with pytest.raises(ProblemError, match="did you mean BTCUSDT"):
         next(exchange.feed("book", "BTCUSD"))
+
+
+def test_the_traders_follow_the_seed_and_fill_the_orders_on_their_way():
+    spot = load_config("spot", {})
+    config = replace(spot, instruments=spot.instruments[:1])
+
+    def run(seed):
+        with raftbook.in_memory(config, traders=True, seed=seed) as exchange:
+            book = exchange.book("BTCUSDT")
+            assert min(len(book["bids"]), len(book["asks"])) >= 20
+            opening = exchange.trades("BTCUSDT")
+            exchange.advance(0.5)
+            assert exchange.trades("BTCUSDT") == opening
+            exchange.advance(0.5)
+            assert len(exchange.trades("BTCUSDT")) > len(opening)
+            exchange.set_price("BTCUSDT", np.float64(60_000))
+            exchange.buy("BTCUSDT", 1, price="59999.99", account="alice")
+            exchange.sell("BTCUSDT", 1, price="60000.01", account="bob")
+            exchange.advance(4)
+            assert len(exchange.orders(account="alice") + exchange.orders(account="bob")) == 1
+            return exchange.trades("BTCUSDT")
+
+    assert run(1) == run(1) != run(2)
+
+
+def test_set_price_keeps_the_cross_rates_and_says_what_it_cannot_do(exchange):
+    with pytest.raises(ValueError, match="traders=True"):
+        exchange.set_price("BTCUSDT", 1)
+    with pytest.raises(ConfigError, match="the traders need"):
+        raftbook.in_memory("single", traders=True)
+    with raftbook.in_memory(traders=True) as living:
+        living.set_price("BTCUSDT", "62500")
+        lasts = [living.trades(symbol)[-1]["price"] for symbol in ("BTCUSDT", "ETHUSDT", "ETHBTC")]
+        assert lasts == ["62500.00", "3000.00", "0.04800"]
+        for symbol, price in (("BTCUSD", 1), ("BTCUSDT", float("nan")), ("BTCUSDT", -1), ("BTCUSDT", 60_000.001)):
+            with pytest.raises(ProblemError):
+                living.set_price(symbol, price)
+        with pytest.raises(ValueError, match=r"^price: expected a number"):
+            living.set_price("BTCUSDT", None)
+        living.set_status("ETHUSDT", "halted")
+        with pytest.raises(ProblemError, match="halted"):
+            living.set_price("ETHUSDT", 3001)
+        living.advance(2)
 
 
 def test_threads_take_turns(exchange):
