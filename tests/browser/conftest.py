@@ -18,7 +18,7 @@ from tests.browser.chromium import NoBrowserError, launch
 from tests.system.system_cluster import SystemCluster
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Callable
 
     from playwright.async_api import Browser, ConsoleMessage, Page
 
@@ -95,21 +95,31 @@ async def browser() -> AsyncIterator[Browser]:
 
 
 class Pages:
-    """Pages that are opened by a test, and what their consoles said."""
+    """Pages that are opened by a test, and what their consoles said. `url_of` takes the id of a node."""
 
-    def __init__(self, cluster: SystemCluster, browser: Browser) -> None:
-        self._cluster = cluster
+    def __init__(self, url_of: Callable[[str], str], browser: Browser) -> None:
+        self._url_of = url_of
         self._browser = browser
         self._contexts: list[Any] = []
         self.complaints: list[str] = []
         self.may_lose_nodes = False
 
     async def open(
-        self, node_id: str, *, account: str, symbol: str = "ACME", size: tuple[int, int] = DESK, theme: str = "dark"
+        self,
+        node_id: str,
+        *,
+        account: str,
+        symbol: str = "ACME",
+        size: tuple[int, int] = DESK,
+        theme: str = "dark",
+        zone: str = "UTC",
     ) -> Page:
         """The page of a node, connected and with its book there."""
         context = await self._browser.new_context(
-            viewport={"width": size[0], "height": size[1]}, color_scheme=theme, reduced_motion="reduce"
+            viewport={"width": size[0], "height": size[1]},
+            color_scheme=theme,
+            reduced_motion="reduce",
+            timezone_id=zone,
         )
         context.set_default_timeout(PATIENCE_MS)
         self._contexts.append(context)
@@ -117,7 +127,7 @@ class Pages:
         page.on("console", self._note)
         page.on("pageerror", lambda error: self.complaints.append(f"uncaught: {error}"))
         await page.add_init_script(f"localStorage.setItem('raftbook.accounts', '{account}')")
-        await page.goto(f"{self._cluster.url(node_id)}/#{symbol}")
+        await page.goto(f"{self._url_of(node_id)}/#{symbol}")
         await page.locator("#connection[data-phase=live]").wait_for()
         await page.locator("#orders-empty", has_text="No open orders").wait_for(state="attached")
         return page
@@ -135,7 +145,7 @@ class Pages:
 @pytest_asyncio.fixture(loop_scope="session")
 async def pages(cluster: SystemCluster, browser: Browser) -> AsyncIterator[Pages]:
     """Fails the test where a page complained on its console: of an error, or of what its policy forbids."""
-    pages = Pages(cluster, browser)
+    pages = Pages(cluster.url, browser)
     yield pages
     await pages.close()
     # A test that fails may leave the cluster in pieces, and the next one needs it whole.

@@ -1,6 +1,6 @@
-"""Pictures of the page over a cluster with a market in it: python -m tests.browser.screenshots FOLDER.
+"""Pictures of the page of a running sandbox: python -m tests.browser.screenshots URL FOLDER.
 
-Four for the documentation (desk and phone, dark and light), and further ones to look at.
+The files page-*.png are those of docs/images. The others show the further views of a phone.
 """
 
 from __future__ import annotations
@@ -8,56 +8,57 @@ from __future__ import annotations
 import asyncio
 import re
 import sys
-import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import httpx
 from playwright.async_api import async_playwright, expect
 
-from raftbook.trial.local_cluster import LocalCluster
+import raftbook
 from tests.browser.chromium import launch
-from tests.browser.demo_market import OWNER, DemoMarket, SetBackClocks, live_through, submit
+from tests.browser.conftest import DESK, PHONE
 
 if TYPE_CHECKING:
     from playwright.async_api import Browser, Page
 
-SEED: Final = 11
-PAST_MINUTES: Final = 150
-DESK: Final = (1440, 900)
-PHONE: Final = (390, 844)
-PORTS: Final = (7101, 8101, 7102, 8102, 7103, 8103)
-"""Those of the quick start, since the pictures show them."""
-QUICK: Final = re.compile(r"^[0-4]\.\d ms$")
+SYMBOL: Final = "BTCUSDT"
+OWNER: Final = "alice"
+QUICK: Final = re.compile(r"^\d\.\d ms$")
 """The latency that the page shows when nothing else keeps this machine busy."""
-PHONE_TABS: Final = ("chart", "book", "trade", "orders", "cluster")
 
 
-async def take_pictures(folder: Path) -> None:
-    with tempfile.TemporaryDirectory() as scratch, LocalCluster(Path(scratch) / "cluster", ports=PORTS) as cluster:
-        clocks = SetBackClocks(cluster)
-        clocks.set_back(60.0 * PAST_MINUTES)
-        cluster.start()
-        leader = await cluster.wait_for_leader(deadline_s=30)
-        url = cluster.url(leader)
-        market = DemoMarket(SEED)
-        async with httpx.AsyncClient() as client:
-            await live_through(market, clocks, client, url, PAST_MINUTES)
-            await submit(client, url, market.orders_of_owner())
-            trading = asyncio.create_task(_trade_on(market, client, url))
-            async with async_playwright() as playwright:
-                browser = await launch(playwright)
-                for theme in ("dark", "light"):
-                    await _desk(browser, cluster.url("n1"), theme, folder)
-                    await _phone(browser, cluster.url("n1"), theme, folder)
-                await browser.close()
-            trading.cancel()
+def enter_orders(url: str) -> None:
+    """So that the table of open orders is not empty."""
+    with raftbook.connect(url) as client:
+        client.cancel_all(account=OWNER)
+        bid = float(client.book(SYMBOL)["bids"][0][0])
+
+        def at(percent: float) -> int:
+            return round(bid * (1 + percent / 100))
+
+        for report in (
+            client.buy(SYMBOL, "0.4", price=at(-1.5), account=OWNER),
+            client.sell(SYMBOL, "0.3", price=at(-2.6), stop_price=at(-2.5), order_type="stop_limit", account=OWNER),
+            client.sell(SYMBOL, "0.25", price=at(0.4), account=OWNER),
+            client.buy(SYMBOL, "0.15", price=at(-0.3), account=OWNER),
+        ):
+            assert report["status"] == "accepted", report
 
 
-async def _trade_on(market: DemoMarket, client: httpx.AsyncClient, url: str) -> None:
-    while True:
-        await submit(client, url, market.moment())
-        await asyncio.sleep(0.1)
+async def take_pictures(url: str, folder: Path) -> None:
+    async with async_playwright() as playwright:
+        browser = await launch(playwright)
+        for theme, phone_name in (("dark", "page-phone"), ("light", "page-phone-light")):
+            page = await _open(browser, url, theme, DESK, 1)
+            await page.fill("#ticket-quantity", "0.25")
+            await expect(page.locator("#connection-latency")).to_have_text(QUICK)
+            await page.screenshot(path=folder / f"page-{theme}.png")
+            await page.context.close()
+            page = await _open(browser, url, theme, PHONE, 2)
+            await page.screenshot(path=folder / f"{phone_name}.png")
+            if theme == "dark":
+                await _further_views(page, folder)
+            await page.context.close()
+        await browser.close()
 
 
 async def _open(browser: Browser, url: str, theme: str, size: tuple[int, int], scale: float) -> Page:
@@ -68,37 +69,24 @@ async def _open(browser: Browser, url: str, theme: str, size: tuple[int, int], s
     page.on("console", lambda message: print(f"  console {message.type}: {message.text}"))
     page.on("pageerror", lambda error: print(f"  page error: {error}"))
     await page.add_init_script(f"localStorage.setItem('raftbook.accounts', '{OWNER}')")
-    await page.goto(url)
-    await page.locator("#connection[data-phase=live]").wait_for()
-    await page.locator("#order-rows tr").first.wait_for(state="attached")
-    await page.wait_for_timeout(2_500)  # The tape fills up.
+    await page.goto(f"{url}/#{SYMBOL}")
+    for shown in ("#order-rows", "#worth dd", "#chart-legend", "#sandbox-seed"):
+        await expect(page.locator(shown)).not_to_be_empty()
+    await page.wait_for_timeout(500)  # The bars of the book have grown.
     return page
 
 
-async def _desk(browser: Browser, url: str, theme: str, folder: Path) -> None:
-    page = await _open(browser, url, theme, DESK, 1)
-    await page.locator("#agreement[data-state=agree]").wait_for()
-    await page.keyboard.press("b")
-    await page.locator("#asks .ladder-row").nth(2).click()
-    await page.locator("#ticket-quantity").fill("25")
-    await expect(page.locator("#connection-latency")).to_have_text(QUICK, timeout=60_000)
-    await page.screenshot(path=folder / f"page-{theme}.png")
-    await page.context.close()
-
-
-async def _phone(browser: Browser, url: str, theme: str, folder: Path) -> None:
-    page = await _open(browser, url, theme, PHONE, 2)
-    for tab in PHONE_TABS:
-        await page.locator(f"#bottom-tabs [data-tab={tab}]").click()
+async def _further_views(page: Page, folder: Path) -> None:
+    for tab in (await page.locator("#bottom-tabs button:visible").all())[1:]:
+        await tab.click()
         await page.wait_for_timeout(400)
-        await expect(page.locator("#connection-latency")).to_have_text(QUICK, timeout=60_000)
-        await page.screenshot(path=folder / f"phone-{tab}-{theme}.png")
-    await page.context.close()
+        await page.screenshot(path=folder / f"phone-{await tab.get_attribute('data-tab')}.png")
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 2:
-        sys.exit("usage: python -m tests.browser.screenshots FOLDER")
-    pictures = Path(sys.argv[1])
+    if len(sys.argv) != 3:
+        sys.exit("usage: python -m tests.browser.screenshots URL FOLDER")
+    pictures = Path(sys.argv[2])
     pictures.mkdir(parents=True, exist_ok=True)
-    asyncio.run(take_pictures(pictures))
+    enter_orders(sys.argv[1])
+    asyncio.run(take_pictures(sys.argv[1], pictures))

@@ -385,6 +385,7 @@ async def test_the_cluster_is_shown_live_and_the_page_moves_when_told(pages: Pag
     await expect(page.locator("#node-rows tr")).to_have_count(3)
     await expect(page.locator(f"tr[data-node={leader}] .role")).to_have_text("leader")
     await expect(page.locator("#agreement-text")).to_contain_text("3 of 3 nodes agree")
+    await expect(page.locator(".sandbox-panel")).to_be_hidden()  # A question to /sandbox would be a complaint.
     await page.locator("tr[data-node=n3] .use-node").click()
     await expect(page.locator("#connection-text")).to_have_text("n3")
     await enter(page, "buy", "70.00", "1")

@@ -16,7 +16,7 @@ from tests.system.system_cluster import SystemCluster
 async def test_the_page_asks_for_a_reload_and_sends_no_order(browser, tmp_path):
     with SystemCluster(tmp_path, node_count=1) as cluster:
         await cluster.start_and_elect()
-        pages = Pages(cluster, browser)
+        pages = Pages(cluster.url, browser)
         pages.may_lose_nodes = True
         page = await pages.open("n1", account="erin")
         cluster.kill("n1")

@@ -7,6 +7,7 @@ import { CandleHistory } from "./charts/candle_history.js";
 import { PriceChart } from "./charts/chart.js";
 import { ClusterView } from "./frame/cluster.js";
 import { Commands } from "./trading/commands.js";
+import { isConfirmed } from "./frame/confirmation.js";
 import { DepthChart } from "./charts/depth_chart.js";
 import { byId, element, everyFrame, setText } from "./basics/dom.js";
 import { formatUnits, grouped, parseUnits } from "./basics/format.js";
@@ -22,6 +23,7 @@ import { OwnOrdersView } from "./trading/own_orders_view.js";
 import { inWords, keyProblem } from "./basics/reasons.js";
 import { startShortcuts } from "./frame/shortcuts.js";
 import { Credentials } from "./connection/signing.js";
+import { Steering } from "./frame/steering.js";
 import { Stream } from "./connection/stream.js";
 import { startTabs } from "./frame/tabs.js";
 import { startTheme } from "./frame/theme.js";
@@ -83,6 +85,7 @@ const ordersView = new OwnOrdersView(
   instrumentOf,
 );
 const balancesView = new BalancesView(api, instruments, assets);
+const steering = new Steering(api);
 const startedTabs = startTabs();
 
 // --- Instruments -------------------------------------------------------------------------------------------------------
@@ -153,6 +156,7 @@ function showInstrument(chosen) {
   topBar.showStatus(chosen.status);
   showFunds();
   ticket.show(chosen, book);
+  steering.show(chosen, book);
   ordersChanged();
 }
 
@@ -337,14 +341,11 @@ function tellEnd(order) {
   toast("wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, inWords(order.reason));
 }
 
-function confirmCancelAll() {
+async function confirmCancelAll() {
   const count = own?.orders.size ?? 0;
   if (count === 0) return;
-  const dialog = byId("confirm-dialog");
-  setText(byId("confirm-text"), `This cancels ${count === 1 ? "one order" : `${count} orders`} of account ${account}, in all markets.`);
-  dialog.returnValue = "no";
-  dialog.showModal();
-  dialog.addEventListener("close", () => dialog.returnValue === "yes" && commands.cancelAll(null), { once: true });
+  const text = `This cancels ${count === 1 ? "one order" : `${count} orders`} of account ${account}, in all markets.`;
+  if (await isConfirmed({ title: "Cancel all open orders?", text, yes: "Cancel all", no: "Keep them" })) commands.cancelAll(null);
 }
 
 function rememberAccount(name) {

@@ -118,7 +118,7 @@ export class PriceChart {
     this.#chart.applyOptions({
       layout: { background: { color: surface }, textColor: this.#colours["text-soft"], fontFamily: getComputedStyle(document.body).fontFamily, fontSize: 11 },
       grid: { vertLines: { color: faded(line, 0.55) }, horzLines: { color: faded(line, 0.55) } },
-      rightPriceScale: { borderColor: line },
+      rightPriceScale: { borderColor: line, entireTextOnly: true },
       timeScale: { borderColor: line },
       crosshair: { vertLine: { color: this.#colours["text-faint"], labelBackgroundColor: this.#colours["line-strong"] }, horzLine: { color: this.#colours["text-faint"], labelBackgroundColor: this.#colours["line-strong"] } },
     });

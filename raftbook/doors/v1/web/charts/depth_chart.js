@@ -7,7 +7,7 @@ import { faded, palette } from "./palette.js";
 import { addZoomButtons, zoomByHand } from "./zoom.js";
 
 const AXIS_HEIGHT_PX = 22;
-const LABEL_GAP_PX = 40;
+const LABEL_GAP_PX = 16;
 const LABEL_EDGE_PX = 4;
 /** Levels a side at the most, so that a frame stays short. */
 const MOST_LEVELS = 5_000;
@@ -98,11 +98,10 @@ export class DepthChart {
     const labelWidth = context.measureText(this.#instrument.showPrice(high)).width;
     const edge = labelWidth / 2 + LABEL_EDGE_PX;
     const count = BigInt(Math.max(1, Math.floor(width / (labelWidth + LABEL_GAP_PX))));
-    const { tick } = this.#instrument;
-    for (let index = 0n; index < count; index += 1n) {
-      const between = low + ((high - low) * (2n * index + 1n)) / (2n * count);
-      const price = between - (between % tick);
-      const x = Math.min(Math.max(xOf(price), edge), width - edge);
+    const step = roundStep((high - low) / count, this.#instrument.tick);
+    for (let price = high - (high % step); price >= low; price -= step) {
+      const x = xOf(price);
+      if (x < edge || x > width - edge) continue;
       context.fillText(this.#instrument.showPrice(price), x, bottom + AXIS_HEIGHT_PX / 2 + 1);
     }
   }
@@ -164,6 +163,14 @@ function middleOf(bid, ask, lastPrice) {
   const middle = (bid + ask) / 2n;
   const isWide = (ask - bid) * 100n > middle * WIDE_SPREAD_PERCENT;
   return isWide && lastPrice !== null && lastPrice >= bid && lastPrice <= ask ? lastPrice : middle;
+}
+
+/** The smallest of 1, 2, 5, 10, 20, 50 … ticks that is more than `least`. */
+function roundStep(least, tick) {
+  for (let size = tick; ; size *= 10n) {
+    const step = [size, 2n * size, 5n * size].find((each) => each > least);
+    if (step !== undefined) return step;
+  }
 }
 
 function larger(one, other) {

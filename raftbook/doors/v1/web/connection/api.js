@@ -1,8 +1,11 @@
-// Reads over HTTP: from the node that the page talks to, and from the others where that one does not answer.
+// Reads over HTTP: from the node that the page talks to, and from the others where that one does not answer. Also steers a
+// sandbox, and notices when it was reset.
 
 import { clusterClock } from "../basics/cluster_clock.js";
+import { Observable } from "../basics/observable.js";
 
 const TIMEOUT_MS = 3_000;
+const STEERING_TIMEOUT_S = 60;
 
 /** A node's refusal: `code` is stable, `message` is the node's own text, `key` is the one that was used, or null. */
 export class Refused extends Error {
@@ -15,6 +18,10 @@ export class Refused extends Error {
 }
 
 export class Api {
+  isSandbox = new Observable(false);
+  /** The header Raftbook-Sandbox of the first answer: how often the sandbox had been reset. */
+  #resets = null;
+  #isReloading = false;
   #nodes;
   #credentials;
 
@@ -59,22 +66,47 @@ export class Api {
     await this.#fetch(node, "/healthz", {});
   }
 
+  /** The answer to a request under /sandbox. It goes to one node, once. Raises Refused, or an error if there is no answer. */
+  async steer(method, target, body = {}) {
+    const signal = AbortSignal.timeout(Math.ceil(STEERING_TIMEOUT_S + (body.over_s ?? 0)) * 1_000);
+    const request = { method, headers: { "Content-Type": "application/json" }, body: JSON.stringify(body), signal };
+    const response = await this.#fetch(this.#nodes.current, target, request);
+    if (!response.ok) throw new Refused(response.status, await problemOf(response), null);
+    return response.json();
+  }
+
   async #request(node, target) {
     const { key } = this.#credentials;
-    const response = await this.#fetch(node, target, await this.#credentials.headers(node.incarnation, "GET", target));
+    const response = await this.#fetch(node, target, { headers: await this.#credentials.headers(node.incarnation, "GET", target) });
     if (!response.ok) throw new Refused(response.status, await problemOf(response), key);
     const logIndex = Number(response.headers.get("Raftbook-Log-Index"));
     return { document: await response.json(), node, logIndex };
   }
 
-  async #fetch(node, target, headers) {
-    const response = await fetch(node.url + target, { headers, signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
-    if (!this.#nodes.belongs(node, response.headers.get("Raftbook-Cluster-Id"))) {
+  async #fetch(node, target, request) {
+    const response = await fetch(node.url + target, { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store", ...request });
+    // The answers of /sandbox name no cluster.
+    if (!target.startsWith("/sandbox") && !this.#nodes.belongs(node, response.headers.get("Raftbook-Cluster-Id"))) {
       throw new Error("it is not a node of this cluster");
     }
+    await this.#noteResets(response.headers.get("Raftbook-Sandbox"));
     clusterClock.heard(response.headers.get("Raftbook-Log-Time"));
     this.#nodes.heard(node, response.headers.get("Raftbook-Node"));
     return response;
+  }
+
+  /**
+   * After a reset, all ids and sequences begin again, so the page loads afresh. Until then this never returns: the old page
+   * must not connect and send its commands again.
+   */
+  async #noteResets(resets) {
+    if (resets === null) return;
+    this.#resets ??= resets;
+    this.isSandbox.set(true);
+    if (resets === this.#resets) return;
+    if (!this.#isReloading) location.reload();
+    this.#isReloading = true;
+    await new Promise(() => {});
   }
 }
 

@@ -1,0 +1,142 @@
+// The panel of a sandbox: moves the price, starts and ends faults, and resets the exchange.
+
+import { Refused } from "../connection/api.js";
+import { isConfirmed } from "./confirmation.js";
+import { byId, element, setText } from "../basics/dom.js";
+import { checkPrice } from "../trading/order_check.js";
+import { toast } from "../basics/toasts.js";
+
+const INTERVAL_MS = 2_000;
+/** The kinds of faults (sandbox/faults.py), and the fields that the form offers for each. `seconds` is the label. */
+const FAULTS = {
+  lost_answer: { name: "Lost answer", meetsRequests: true },
+  unavailable: { name: "Unavailable", meetsRequests: true },
+  rate_limit: { name: "Rate limit", meetsRequests: true, seconds: "Retry (s)" },
+  ban: { name: "Ban", meetsRequests: true, seconds: "Retry (s)" },
+  delay: { name: "Delay", meetsRequests: true, seconds: "Delay (s)" },
+  clock: { name: "Clock ahead", meetsRequests: true, seconds: "Ahead (s)" },
+  disconnect: { name: "Disconnect" },
+  kill_leader: { name: "Kill the leader", seconds: "Down (s)" },
+};
+
+export class Steering {
+  #api;
+  #instrument = null;
+  #book = null;
+  #priceForm = byId("steer-price");
+  #faultForm = byId("steer-fault");
+  /** Counts the questions, so that a late answer does not replace a newer one. */
+  #asked = 0;
+
+  /** The panel stays hidden, and asks nothing, unless a node says that it belongs to a sandbox. */
+  constructor(api) {
+    this.#api = api;
+    api.isSandbox.subscribe((isSandbox) => isSandbox && this.#start());
+  }
+
+  show(instrument, book) {
+    if (instrument !== this.#instrument) this.#priceForm.elements.price.value = "";
+    this.#instrument = instrument;
+    this.#book = book;
+    setText(byId("steer-symbol"), instrument.symbol);
+  }
+
+  async #start() {
+    document.body.toggleAttribute("data-sandbox", true);
+    for (const each of document.querySelectorAll(".sandbox-panel, .bottom-tabs [data-tab=sandbox]")) each.hidden = false;
+    const { kind } = this.#faultForm.elements;
+    kind.append(...Object.entries(FAULTS).map(([value, { name }]) => element("option", { value }, name)));
+    kind.addEventListener("change", () => this.#offerFields());
+    this.#offerFields();
+    for (const form of [this.#priceForm, this.#faultForm]) form.addEventListener("submit", (event) => event.preventDefault());
+    this.#priceForm.addEventListener("submit", ({ submitter }) => this.#move(submitter));
+    this.#faultForm.addEventListener("submit", ({ submitter }) => this.#fail(submitter));
+    byId("end-faults").addEventListener("click", ({ target }) => this.#steer(target, "Faults not ended", "DELETE", "faults"));
+    byId("reset-sandbox").addEventListener("click", ({ target }) => this.#reset(target));
+    for (;;) {
+      if (!document.hidden) await this.#load();
+      await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+    }
+  }
+
+  async #load() {
+    const asked = ++this.#asked;
+    // Without an answer the panel stays as it is; the top bar tells about the connection.
+    const answer = await this.#api.get("/sandbox").catch(() => null);
+    if (answer === null || asked !== this.#asked) return;
+    const { seed, still, urls, faults } = answer.document;
+    setText(byId("sandbox-seed"), `seed ${seed}${still ? ", still" : ""}`);
+    setText(byId("waiting-faults"), faults.length === 0 ? "No faults are waiting" : `Waiting: ${faults.map(describeFault).join(", ")}`);
+    byId("waiting-faults").toggleAttribute("data-any", faults.length > 0);
+    this.#faultForm.querySelector("[value=kill_leader]").disabled = urls.length === 1;
+  }
+
+  #offerFields() {
+    const { kind, path, count, seconds } = this.#faultForm.elements;
+    const fault = FAULTS[kind.value];
+    path.disabled = count.disabled = !fault.meetsRequests;
+    seconds.disabled = fault.seconds === undefined;
+    setText(byId("fault-seconds"), fault.seconds ?? "");
+  }
+
+  /** A button with `data-percent` starts from the last price. The other one takes the typed price. */
+  async #move(button) {
+    const instrument = this.#instrument;
+    if (instrument === null) return;
+    const { price, over_s: over } = this.#priceForm.elements;
+    const { lastPrice } = this.#book;
+    if (button.dataset.percent !== undefined) {
+      if (lastPrice === null) return toast("bad", "Price not moved", `${instrument.symbol} has not traded yet. Enter a price.`);
+      const units = (lastPrice * (100n + BigInt(button.dataset.percent))) / 100n;
+      price.value = instrument.price(units - (units % instrument.tick));
+    }
+    const errors = {};
+    const units = checkPrice(price.value, instrument, "price", errors);
+    if (units === null) return toast("bad", "Price not moved", errors.price);
+    const move = { symbol: instrument.symbol, price: instrument.price(units), over_s: numberIn(over) };
+    if ((await this.#steer(button, "Price not moved", "POST", "price", move)) === null) return;
+    toast("plain", `${instrument.symbol} moved`, `to ${instrument.withQuote(instrument.showPrice(units))}`);
+  }
+
+  async #fail(button) {
+    const { kind, path, count, seconds } = this.#faultForm.elements;
+    const fault = { kind: kind.value, path: (!path.disabled && path.value.trim()) || undefined, count: numberIn(count), seconds: numberIn(seconds) };
+    const answer = await this.#steer(button, "Fault not started", "POST", "faults", fault);
+    // The others are in the list of those that wait.
+    if (answer === null || FAULTS[fault.kind].meetsRequests) return;
+    toast("wait", fault.kind === "disconnect" ? "All connections were closed" : `The leader ${answer.killed} was killed`);
+  }
+
+  async #reset(button) {
+    const text = "The orders, balances and trades of all accounts will be as at the start.";
+    if (!(await isConfirmed({ title: "Reset the sandbox?", text, yes: "Reset", no: "Keep it" }))) return;
+    await this.#steer(button, "Not reset", "POST", "reset");
+  }
+
+  /** The answer, or null after a notice. The buttons beside `button` wait meanwhile. `refused` is the title of a refusal. */
+  async #steer(button, refused, method, path, body) {
+    const buttons = button.form?.querySelectorAll("button") ?? [button];
+    for (const each of buttons) each.disabled = true;
+    try {
+      return await this.#api.steer(method, `/sandbox/${path}`, body);
+    } catch (error) {
+      if (error instanceof Refused) toast("bad", refused, error.message);
+      else toast("bad", "Outcome unknown", "The sandbox did not answer.");
+      return null;
+    } finally {
+      for (const each of buttons) each.disabled = false;
+      this.#load();
+    }
+  }
+}
+
+/** Undefined for a field that is empty or not offered. The browser has checked the others. */
+function numberIn(input) {
+  return input.disabled || input.value === "" ? undefined : input.valueAsNumber;
+}
+
+/** Such as: 2 × delay (1.5 s) at /order. */
+function describeFault({ kind, path, count, seconds }) {
+  const name = FAULTS[kind].name.toLowerCase();
+  return [count && `${count} ×`, name, seconds && `(${seconds} s)`, path && `at ${path}`].filter(Boolean).join(" ");
+}
