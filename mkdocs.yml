@@ -2,7 +2,7 @@
 # it is written. What can be said by the program itself stands in no page: docs/hooks/pages.py puts it there.
 
 site_name: raftbook
-site_description: A small, highly available exchange - a Raft-replicated limit order book with a live copy on every node.
+site_description: A small exchange in Python - test a trading program, run a venue that survives a dead machine, or simulate a market.
 site_url: ""
 copyright: MIT licensed
 docs_dir: docs
@@ -98,6 +98,8 @@ validation:
 nav:
   - Home: index.md
   - Get started:
+      - sandbox.md
+      - in-memory.md
       - quick-start.md
       - three-machines.md
       - concepts.md
@@ -111,7 +113,6 @@ nav:
       - page.md
       - terminal.md
       - order-files.md
-      - in-memory.md
       - engine.md
       - Programs for Binance:
           - binance/index.md

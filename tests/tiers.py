@@ -27,6 +27,7 @@ BY_PATH: Final = {
     "tests/deploy/test_image.py": "system",
     "tests/documentation/test_site.py": "system",
     "tests/engine/test_real_order_flow.py": "campaign",
+    "tests/examples/": "system",
     "tests/server/test_reverse_proxy.py": "system",
     "tests/history/test_process.py": "system",
     "tests/market_data/test_real_order_flow.py": "campaign",

@@ -92,17 +92,12 @@ def on_page_markdown(markdown: str, /, *, page: Page, config: MkDocsConfig, **_:
     return _CODE.sub(put_code, _MARKER.sub(put, markdown))
 
 
-END_OF_EXAMPLE: Final = "# The documentation shows the program up to here.\n"
-
-
 def code(file: str, *, where: str) -> str:
-    """A file as a block of code. Of a program with the line END_OF_EXAMPLE, what is between its docstring and there."""
+    """A file as a block of code."""
     path = PROJECT_FOLDER / file
     if not path.is_file():
         raise PluginError(f"{where}: the project has no such file")
-    text, line, _ = path.read_text(encoding="utf-8").partition(END_OF_EXAMPLE)
-    if line:
-        text = text.split('"""', 2)[2]
+    text = path.read_text(encoding="utf-8")
     language = LANGUAGES.get(path.suffix, "text")
     return f"```{language}\n{text.strip()}\n```"
 

@@ -10,8 +10,7 @@ BY_NAME = re.compile(r"""(?:pipx?|uv tool) install\s+(?:-\S+\s+)*["'`]?raftbook|
 
 
 def test_nothing_says_to_install_raftbook_by_name():
-    folders = ("docs", "deploy", "cli", "raftbook", "raftbook_bench")
-    files = [
-        path for folder in folders for path in (PROJECT_FOLDER / folder).rglob("*") if path.suffix in (".md", ".py")
-    ]
+    folders = ("docs", "deploy", "examples", "cli", "raftbook", "raftbook_bench")
+    suffixes = (".md", ".py", ".yml")
+    files = [path for folder in folders for path in (PROJECT_FOLDER / folder).rglob("*") if path.suffix in suffixes]
     assert [path for path in (*files, *PROJECT_FOLDER.glob("*.md")) if BY_NAME.search(path.read_text())] == []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import doctest
 import importlib
 import os
 import re
@@ -171,15 +172,11 @@ def test_a_marker_that_names_nothing_ends_the_build(hooks):
         rendered('[The rules](../deploy/alert.yml "code")')
 
 
-def test_the_page_of_a_client_of_binance_shows_the_program_that_is_tested(hooks):
+def test_the_page_of_a_client_of_binance_shows_the_program_that_is_tested():
     for client in CLIENTS:
-        source = client.script if client.package != "freqtrade" else client.script.with_name("freqtrade.json")
-        marker = f'](../../{source.relative_to(PROJECT_FOLDER)} "code")\n'
+        marker = f'](../../{client.example.relative_to(PROJECT_FOLDER)} "code")\n'
         page = PROJECT_FOLDER / "docs" / "binance" / f"{client.package.replace('_', '-')}.md"
         assert marker in page.read_text(encoding="utf-8")
-        shown = hooks.pages.code(str(source.relative_to(PROJECT_FOLDER)), where="")
-        assert "NODE" in shown
-        assert "assert" not in shown, "only the configuration is shown, not what is tried with it"
 
 
 def test_links_of_an_included_file_lead_to_pages(hooks, tmp_path, monkeypatch):
@@ -197,12 +194,15 @@ def test_links_of_an_included_file_lead_to_pages(hooks, tmp_path, monkeypatch):
 
 
 def test_the_readme_shows_commands_that_run():
-    """Each block that says so stands in a page whose commands the system tests run; and its links lead somewhere."""
+    """tests/examples runs its test, CI its command, and doctest the rest. Its links lead somewhere."""
     text = README.read_text(encoding="utf-8")
-    blocks = re.findall(r"^<!-- runs in (\S+) -->\n```\w+\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
-    assert len(blocks) >= 5
-    assert len(blocks) == text.count("```") // 2, "every fenced block of the README runs somewhere"
-    for page, block in blocks:
-        assert any(block in step.text for step in steps_of(PROJECT_FOLDER / page)), f"{page} does not run\n{block}"
+    commands = re.findall(r"^<!-- runs in (\S+) -->\n```bash\n(.*)\n```", text, re.MULTILINE)
+    for script, command in commands:
+        assert command in (PROJECT_FOLDER / script).read_text().replace('"', ""), f"{script} does not run {command}"
+    tests = [step for step in steps_of(README) if step.how == "pytest"]
+    assert len(tests) + len(commands) + text.count("```pycon") == text.count("```") // 2, "every fenced block runs"
+    result = doctest.testfile(str(README), module_relative=False)
+    assert result.attempted > 0
+    assert result.failed == 0
     for target in re.findall(r"\]\(([^)#\s]+)", text):
         assert target.startswith("https://") or (PROJECT_FOLDER / target).exists(), target

@@ -3,6 +3,7 @@
     <!-- run -->                        the block behind it is a script of bash; each of its commands must succeed
     <!-- run: in the background -->     each line is a process of its own, such as a node, that goes on running
     <!-- run: python -->                a program
+    <!-- run: pytest -->                a file of tests, which tests/examples runs; a reader passes over it
     <!-- shows: accepted, 99.50 -->     what the last block must have printed; a block behind it that shows it is prose
 
 Only ports are changed, so that pages can be tested beside each other: 8101 becomes a free one everywhere in the text,
@@ -78,7 +79,7 @@ def steps_of(page: Path) -> list[Step]:
         argument = match["argument"] or ""
         if match["kind"] == "run":
             assert match["body"] is not None, f"{page.name}:{line}: no block follows the marker"
-            assert argument in ("", "in the background", "python"), f"{page.name}:{line}: {argument}"
+            assert argument in ("", "in the background", "python", "pytest"), f"{page.name}:{line}: {argument}"
             steps.append(Step(line, argument, textwrap.dedent(match["body"]), ()))
         else:
             assert steps, f"{page.name}:{line}: nothing has run that could show {argument}"
@@ -117,6 +118,8 @@ class Reader:
         """Runs blocks of one kind, in order. Programs share an interpreter: to start takes longer than they do."""
         how = steps[0].how
         assert all(step.how == how for step in steps)
+        if how == "pytest":
+            return []
         if how == "python":
             return self._follow_programs(steps)
         return [self._start_all(step) if how == "in the background" else self._follow_script(step) for step in steps]
@@ -205,6 +208,7 @@ class Reader:
         program.chmod(0o755)
 
     def _with_own_ports(self, text: str) -> str:
+        text = text.replace("raftbook sandbox", "raftbook sandbox --port 8101")
         return re.sub("|".join(self._ports), lambda match: self._ports[match.group()], text)
 
     def _environment(self) -> dict[str, str]:
@@ -213,6 +217,7 @@ class Reader:
             **kept,
             "PATH": f"{self._bin}{os.pathsep}{kept['PATH']}",
             "PYTHONPATH": str(PROJECT_FOLDER),
+            "TMPDIR": str(self._folder),  # A sandbox that is killed leaves its folder behind.
             "RAFTBOOK_URL": self._with_own_ports("http://127.0.0.1:8101"),
             "RAFTBOOK_LIMITS_STORAGE_RESERVE_BYTES": str(SMALL_RESERVE_BYTES),
         }

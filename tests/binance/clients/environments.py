@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, NamedTuple
 
+EXAMPLES: Final = Path(__file__).resolve().parents[3] / "examples"
 FOLDER: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "raftbook" / "binance-clients"
 BUILD_SETTINGS: Final = FOLDER / "build.cfg"
 """Of setuptools, which compiles one file after the other otherwise."""
@@ -44,6 +45,13 @@ class Client(NamedTuple):
     @property
     def script(self) -> Path:
         return Path(__file__).with_name(f"use_{self.package}.py")
+
+    @property
+    def example(self) -> Path:
+        """What its page shows."""
+        if self.package == "freqtrade":
+            return EXAMPLES / "freqtrade" / "sandbox.json"
+        return EXAMPLES / "clients" / f"with_{self.package.replace('-', '_')}.py"
 
     @property
     def is_installed(self) -> bool:

@@ -6,6 +6,7 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
+from tests.binance.clients.environments import EXAMPLES
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces
 from tests.system.chaos.packet_filter import begin_network
 
@@ -26,6 +27,9 @@ def enter_own_network(parser: argparse.ArgumentParser, module: str, arguments: S
 
 
 def environment_of_client(folder: Path, **variables: str) -> dict[str, str]:
-    """Ours, without what would change the client's Python or let it find settings of the user."""
+    """Ours, without what would change the client's Python or let it find settings of the user.
+
+    The scripts import their configured clients from the examples, which the documentation shows.
+    """
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "XDG_"))}
-    return {**kept, "HOME": str(folder), **variables}
+    return {**kept, "HOME": str(folder), "PYTHONPATH": str(EXAMPLES / "clients"), **variables}

@@ -1,23 +1,7 @@
 """binance-connector: trades, is refused a cancel, and watches the book."""
 
-import json
-import os
-import queue
-
-from binance.spot import Spot
-from binance.websocket.spot.websocket_stream import SpotWebsocketStreamClient
-
-NODE, KEY, SECRET = (os.environ[name] for name in ("NODE", "KEY", "SECRET"))
-PRIVATE_KEY = SECRET if "PRIVATE KEY" in SECRET else None
-
-client = Spot(KEY, SECRET, private_key=PRIVATE_KEY, base_url=f"http://{NODE}")
-messages: queue.Queue = queue.Queue()
-stream = SpotWebsocketStreamClient(
-    stream_url=f"ws://{NODE}", is_combined=True, on_message=lambda _, text: messages.put(json.loads(text))
-)
-# The documentation shows the program up to here.
-
 from binance.error import ClientError
+from with_binance_connector import client, messages, stream
 
 SYMBOL = "BTCUSDT"
 try:

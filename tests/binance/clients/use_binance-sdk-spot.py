@@ -1,24 +1,8 @@
 """binance-sdk-spot: trades by WebSocket and by HTTP, and hears of its orders and of all trades."""
 
 import asyncio
-import os
 
-from binance_common.configuration import (
-    ConfigurationRestAPI,
-    ConfigurationWebSocketAPI,
-    ConfigurationWebSocketStreams,
-)
-from binance_sdk_spot.spot import Spot
-
-NODE, KEY, SECRET = (os.environ[name] for name in ("NODE", "KEY", "SECRET"))
-ACCOUNT = {"api_key": KEY, "private_key" if "PRIVATE KEY" in SECRET else "api_secret": SECRET}
-
-spot = Spot(
-    ConfigurationRestAPI(**ACCOUNT, base_path=f"http://{NODE}"),
-    ConfigurationWebSocketAPI(**ACCOUNT, stream_url=f"ws://{NODE}/ws-api/v3"),
-    ConfigurationWebSocketStreams(stream_url=f"ws://{NODE}"),
-)
-# The documentation shows the program up to here.
+from with_binance_sdk_spot import spot
 
 SYMBOL = "BTCUSDT"
 

@@ -1,27 +1,8 @@
 """ccxt.pro: watches the book and its orders, trades, moves and cancels an order, and sees a bracket and stops end."""
 
 import asyncio
-import os
 
-import ccxt.pro
-
-NODE, KEY, SECRET = (os.environ[name] for name in ("NODE", "KEY", "SECRET"))
-
-exchange = ccxt.pro.binance(
-    {
-        "apiKey": KEY,
-        "secret": SECRET,
-        "options": {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False, "fetchCurrencies": False},
-    }
-)
-# Replace the whole table: an address that is missing here would lead to Binance.
-exchange.urls["api"] = {
-    "public": f"http://{NODE}/api/v3",
-    "private": f"http://{NODE}/api/v3",
-    "sapi": f"http://{NODE}/sapi/v1",
-    "ws": {"spot": f"ws://{NODE}/ws", "ws-api": {"spot": f"ws://{NODE}/ws-api/v3"}},
-}
-# The documentation shows the program up to here.
+from with_ccxt import exchange
 
 PAIR = "BTC/USDT"
 

@@ -2,50 +2,13 @@
 
 import asyncio
 import itertools
-import os
-
-import ccxt.pro
-
-KEY, SECRET = os.environ["KEY"], os.environ["SECRET"]
-nodes = itertools.cycle(os.environ["NODES"].split(","))
-
-exchange = ccxt.pro.binance(
-    {
-        "apiKey": KEY,
-        "secret": SECRET,
-        "timeout": 6000,
-        "options": {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False, "fetchCurrencies": False},
-    }
-)
-
-
-def use_next_node() -> None:
-    node = next(nodes)
-    exchange.urls["api"] = {
-        "public": f"http://{node}/api/v3",
-        "private": f"http://{node}/api/v3",
-        "sapi": f"http://{node}/sapi/v1",
-        "ws": {"spot": f"ws://{node}/ws", "ws-api": {"spot": f"ws://{node}/ws-api/v3"}},
-    }
-
-
-async def ask(method: str, *arguments):
-    """Calls a method of ccxt until a node answers. An order needs a clientOrderId, so that it is not entered twice."""
-    while True:
-        try:
-            return await getattr(exchange, method)(*arguments)
-        except ccxt.OperationFailed as error:
-            print(f"{method}: {type(error).__name__}, so another node is asked", flush=True)
-            use_next_node()
-            await asyncio.sleep(0.1)
-
-
-use_next_node()
-# The documentation shows the program up to here.
-
 import json
+import os
 import random
 import time
+
+import ccxt
+from with_ccxt_at_several_nodes import KEY, ask, exchange, use_next_node
 
 PAIR = "BTC/USDT"
 SECONDS = float(os.environ["SECONDS"])

@@ -1,26 +1,14 @@
 """cryptofeed: reads the book, best prices, trades and candles. It needs a node with TLS."""
 
-import os
-from typing import ClassVar
-
-from cryptofeed.connection import RestEndpoint, WebsocketEndpoint
-from cryptofeed.exchanges import Binance
-
-NODE = os.environ["NODE"]
-
-
-class Node(Binance):
-    websocket_endpoints: ClassVar = [WebsocketEndpoint(f"wss://{NODE}")]
-    rest_endpoints: ClassVar = [RestEndpoint(f"https://{NODE}", routes=Binance.rest_endpoints[0].routes)]
-
-
-# The documentation shows the program up to here.
-
 import asyncio
+import os
+import sys
 
 import aiohttp
+import with_cryptofeed
 from cryptofeed import FeedHandler
 from cryptofeed.defines import CANDLES, L2_BOOK, TICKER, TRADES
+from with_cryptofeed import NODE, Node
 
 ACCOUNT = os.environ["KEY"]
 
@@ -46,14 +34,20 @@ async def main() -> None:
         )
     )
     running = asyncio.create_task(handler.run_async(install_signal_handlers=False))
+    command = (sys.executable, with_cryptofeed.__file__)
+    example = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+    printed = asyncio.create_task(example.stdout.readuntil(b" at 101"))
     async with aiohttp.ClientSession(f"https://{NODE}") as session:
         # Something must happen, since cryptofeed only listens.
-        while not all(event.is_set() for event in heard.values()):
+        while not (printed.done() and all(event.is_set() for event in heard.values())):
             order = {"symbol": "BTCUSDT", "account": ACCOUNT, "side": "buy", "price": "101", "quantity": "0.01"}
             async with session.post("/v1/orders", json=order) as response:
                 assert response.status == 200, await response.text()
             await asyncio.wait([running], timeout=0.5)
             assert not running.done(), running
+    await printed
+    example.kill()
+    await example.wait()
     handler.request_stop()
     await running
 

@@ -29,10 +29,10 @@ class SellAtOnce(IStrategy):
 
 
 def main() -> None:
-    node = Path(__file__).with_name("freqtrade.json").read_text()
-    for name, value in (("NODE", NODE), ("KEY", KEY), ("SECRET", SECRET)):
-        node = node.replace(name, json.dumps(value)[1:-1])
-    Path("node.json").write_text(node)
+    shown = Path(__file__).parents[3] / "examples" / "freqtrade" / "sandbox.json"
+    node = json.loads(shown.read_text().replace("127.0.0.1:8101", NODE))
+    node["exchange"] |= {"key": KEY, "secret": SECRET}
+    Path("node.json").write_text(json.dumps(node))
     prices = {"price_side": "other", "use_order_book": True, "order_book_top": 1}
     Path("user_data").mkdir()
     Path("strategy.py").write_text(STRATEGY)

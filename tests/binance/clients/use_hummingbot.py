@@ -1,16 +1,5 @@
 """hummingbot: its connector reads the book, trades, and cancels an order."""
 
-import os
-
-from hummingbot.connector.exchange.binance import binance_constants
-
-NODE, KEY, SECRET = (os.environ[name] for name in ("NODE", "KEY", "SECRET"))
-
-binance_constants.REST_URL = f"http://{NODE}/api/"
-binance_constants.WSS_URL = f"ws://{NODE}/ws"
-binance_constants.WSS_API_URL = f"ws://{NODE}/ws-api/v3"
-# The documentation shows the program up to here.
-
 import asyncio
 from decimal import Decimal
 
@@ -19,6 +8,7 @@ from hummingbot.core.clock import Clock, ClockMode
 from hummingbot.core.data_type.common import OrderType
 from hummingbot.core.event.event_forwarder import EventForwarder
 from hummingbot.core.event.events import MarketEvent
+from with_hummingbot import KEY, SECRET
 
 PAIR = "BTC-USDT"
 

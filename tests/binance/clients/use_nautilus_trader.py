@@ -1,42 +1,11 @@
 """nautilus_trader: a strategy buys as soon as it sees a price, cancels an order that rests, and sees a pair end."""
 
-import os
-
-from nautilus_trader.adapters.binance import (
-    BINANCE,
-    BinanceDataClientConfig,
-    BinanceExecClientConfig,
-    BinanceLiveDataClientFactory,
-    BinanceLiveExecClientFactory,
-)
-from nautilus_trader.config import InstrumentProviderConfig, LoggingConfig, TradingNodeConfig
-from nautilus_trader.live.node import TradingNode
-
-NODE, KEY, SECRET = (os.environ[name] for name in ("NODE", "KEY", "SECRET"))
-
-account = {
-    "api_key": KEY,
-    "api_secret": SECRET,
-    "base_url_http": f"http://{NODE}",
-    "instrument_provider": InstrumentProviderConfig(load_all=True),
-}
-node = TradingNode(
-    TradingNodeConfig(
-        logging=LoggingConfig(log_level="INFO"),
-        data_clients={BINANCE: BinanceDataClientConfig(base_url_ws=f"ws://{NODE}", **account)},
-        exec_clients={BINANCE: BinanceExecClientConfig(base_url_ws=f"ws://{NODE}/ws-api/v3", **account)},
-        timeout_disconnection=5.0,
-        timeout_post_stop=0.0,
-    )
-)
-node.add_data_client_factory(BINANCE, BinanceLiveDataClientFactory)
-node.add_exec_client_factory(BINANCE, BinanceLiveExecClientFactory)
-# The documentation shows the program up to here.
-
+from nautilus_trader.adapters.binance import BINANCE
 from nautilus_trader.model.enums import OrderSide, OrderStatus
 from nautilus_trader.model.identifiers import InstrumentId
 from nautilus_trader.model.objects import Price, Quantity
 from nautilus_trader.trading.strategy import Strategy
+from with_nautilus_trader import node
 
 PAIR = InstrumentId.from_str(f"BTCUSDT.{BINANCE}")
 

@@ -1,25 +1,9 @@
 """python-binance: watches the book and its account, trades, and sees a pair and a bracket end."""
 
 import asyncio
-import os
 
-from binance import AsyncClient, BinanceSocketManager, DepthCacheManager
-
-NODE, KEY, SECRET = (os.environ[name] for name in ("NODE", "KEY", "SECRET"))
-PRIVATE_KEY = SECRET if "PRIVATE KEY" in SECRET else None
-
-
-class Client(AsyncClient):
-    API_URL = f"http://{NODE}/api"
-    MARGIN_API_URL = f"http://{NODE}/sapi"
-    WS_API_URL = f"ws://{NODE}/ws-api/v3"
-
-
-class Sockets(BinanceSocketManager):
-    STREAM_URL = f"ws://{NODE}/"
-
-
-# The documentation shows the program up to here.
+from binance import DepthCacheManager
+from with_python_binance import KEY, PRIVATE_KEY, SECRET, Client, Sockets
 
 SYMBOL = "BTCUSDT"
 

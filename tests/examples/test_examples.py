@@ -1,0 +1,93 @@
+"""The examples run as a user runs them. Clients of Binance get a network of their own, where port 8101 is free."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from raftbook.trial.local_cluster import PROJECT_FOLDER
+from tests.binance.clients.environments import CLIENTS, EXAMPLES, PYTHON, Client
+from tests.binance.clients.isolation import environment_of_client
+from tests.support.documented_commands import steps_of
+from tests.system.chaos.capabilities import command_in_namespaces
+
+CLIENT = {client.package: client for client in CLIENTS}
+
+
+def need(*clients: Client) -> None:
+    for client in clients:
+        if not client.is_installed:
+            pytest.skip(f"no {client.package} in its environment: run python -m tests.binance.clients.environments")
+
+
+def run(script: str, folder: Path, *programs: Path, **variables: str) -> str:
+    """Runs a script of the shell, with our Python and the folders `programs` on PATH. Returns its output."""
+    command = command_in_namespaces(["sh", "-ec", f"ip link set lo up; {script}"])
+    if command is None:
+        pytest.skip("clients of Binance need a network of their own, so that they cannot reach the real exchange")
+    path = os.pathsep.join(map(str, (Path(sys.executable).parent, *programs, os.environ["PATH"])))
+    environment = environment_of_client(folder, PATH=path, TMPDIR=str(folder), **variables)
+    ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    return ended.stdout
+
+
+def test_the_workflow_runs_the_tests_of_the_bot_and_of_the_pages(tmp_path):
+    need(CLIENT["ccxt"])
+    _, python, install, test = yaml.safe_load((EXAMPLES / "workflow.yml").read_text())["jobs"]["tests"]["steps"]
+    assert python["with"]["python-version"] == PYTHON
+    assert shlex.split(install["run"]) == ["pip", "install", "ccxt", "pytest", "git+$RAFTBOOK_GIT_URL"]
+    assert "RAFTBOOK_GIT_URL" in install["env"]
+
+    project = shutil.copytree(EXAMPLES / "ccxt_bot", tmp_path / "bot")
+    pages = ("README.md", "docs/sandbox.md")
+    shown = [step.text for page in pages for step in steps_of(PROJECT_FOLDER / page) if step.how == "pytest"]
+    for number, text in enumerate(shown):
+        (project / f"test_page_{number}.py").write_text(text)
+    # ccxt pins other versions than our locks do. Its blocking client is plain Python, and runs with ours too.
+    (tmp_path / "ccxt").symlink_to(CLIENT["ccxt"].folder / "lib" / f"python{PYTHON}" / "site-packages" / "ccxt")
+    output = run(test["run"], project, PYTHONPATH=str(tmp_path), PYTEST_ADDOPTS="-p no:schemathesis")
+    assert " 5 passed" in output
+
+
+def test_freqtrade_buys_and_sells_by_its_sample_strategy(tmp_path):
+    """If the strategy does not buy any more, find_seed.py finds another seed."""
+    need(CLIENT["freqtrade"])
+    script = shlex.join(["python", str(EXAMPLES / "freqtrade" / "trade.py")])
+    output = run(script, tmp_path, CLIENT["freqtrade"].python.parent)
+    prices = {side: float(price) for side, price in re.findall(r"^(buy|sell) \S+ BTC at (\S+)$", output, re.MULTILINE)}
+    assert prices == pytest.approx({"buy": 60_000, "sell": 63_000}, abs=50)
+
+
+def test_the_program_of_each_client_buys_in_the_sandbox(tmp_path):
+    """A sandbox has no TLS, so the script of cryptofeed runs its example. The sandbox ends with the namespace."""
+    clients = {client.example: client for client in CLIENTS if client.example.suffix == ".py"}
+    clients[EXAMPLES / "clients" / "with_ccxt_at_several_nodes.py"] = CLIENT["ccxt"]
+    assert {*clients} == {*(EXAMPLES / "clients").glob("*.py")}
+    need(*clients.values())
+    programs = [shlex.join([str(one.python), str(example)]) for example, one in clients.items() if not one.needs_tls]
+    start = "mkfifo opened; raftbook sandbox --symbols BTCUSDT > opened & read -r line < opened"
+    output = run("; ".join([start, *programs]), tmp_path)
+    assert len(re.findall(r"bought 0\.0010* at \d{5}", output)) == len(programs), output
+
+
+def test_the_notebook_trades_and_draws(tmp_path):
+    cells = json.loads((EXAMPLES / "market.ipynb").read_text())["cells"]
+    program = "\n".join("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
+    drawn = "\nprint(len(candles), len(fills), len(axes.lines), len(axes.collections))"
+    output = subprocess.check_output(
+        [sys.executable, "-c", program + drawn], cwd=tmp_path, env={**os.environ, "MPLBACKEND": "agg"}, text=True
+    )
+    candles, fills, lines, markers = map(int, output.splitlines()[-1].split())
+    assert candles >= 20
+    assert fills >= 2
+    assert (lines, markers) == (1, 2)
