@@ -35,6 +35,7 @@ BY_PATH: Final = {
     "tests/price_files/test_real_files.py": "campaign",
     "tests/process/test_runner.py": "system",
     "tests/replication/pysyncobj_faults/": "campaign",
+    "tests/sandbox/running/": "system",
     "tests/sharding/test_process.py": "system",
     "tests/simulation/test_lives.py": "campaign",
     "tests/simulation/test_remedies.py": "campaign",

@@ -10,6 +10,7 @@ import typer
 
 from cli.common import options
 from cli.common.access import DEFAULT_URL
+from cli.display.errors import tell
 from cli.display.output import OutputFormat, print_json, wants_table
 from raftbook.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
 
@@ -59,6 +60,8 @@ async def _run(asked: Options, output: OutputFormat | None) -> None:
 
     from raftbook.sandbox.director import running
 
+    if asked.prices and wants_table(output):
+        tell("reading the prices; a million trades take some seconds")
     async with running(asked) as director:
         if wants_table(output):
             print(welcome(director.announcement(), director.plan.pairs), flush=True)

@@ -402,3 +402,31 @@ async def test_a_test_order_can_tell_what_it_would_pay(alice):
     commission = done(await alice.ask("POST", "order/test", **terms, computeCommissionRates="true"))
     assert commission["standardCommissionForOrder"]["taker"] == "0.001000"
     assert alice.service.state.exchange.orders("alice") == []
+
+
+async def test_a_strict_api_has_a_smallest_notional_for_orders_without_a_price(alice, bob, node):
+    name = {"symbol": "LIMITED", "price_decimals": 2, "quantity_decimals": 0, "min_notional": "40"}
+    await node.post("/v1/instruments", json=name | {"base_asset": "COIN", "quote_asset": "USD"})
+    await bob.place("SELL", 9, "10.00", symbol="LIMITED")
+    buy = {"symbol": "LIMITED", "side": "BUY", "type": "MARKET"}
+    done(await alice.ask("POST", "order", **buy, quantity=1))
+    config = alice.service.config
+    alice.service.config = replace(config, binance=replace(config.binance, strict=True))
+    for terms in ({"quantity": 3}, {"quoteOrderQty": "39.99"}, {"type": "TAKE_PROFIT", "stopPrice": 9, "quantity": 4}):
+        assert refused(await alice.ask("POST", "order", **buy | terms)) == (400, -1013, "Filter failure: MIN_NOTIONAL")
+    assert done(await alice.ask("POST", "order", **buy, quantity=4))["status"] == "FILLED"
+    assert '"applyMinToMarket":true' in (await node.get("/api/v3/exchangeInfo")).text
+
+
+async def test_a_node_that_is_no_sandbox_cannot_be_steered_and_gives_no_play_money(alice, node):
+    for method, path in (
+        ("GET", ""),
+        ("POST", "/price"),
+        ("POST", "/reset"),
+        ("POST", "/faults"),
+        ("DELETE", "/faults"),
+    ):
+        response = await node.request(method, f"/sandbox{path}")
+        assert (response.status_code, response.json()["code"]) == (404, "no_such_endpoint")
+        assert "raftbook-sandbox" not in response.headers
+    assert (await node.get("/v1/balances?account=newcomer")).json() == []

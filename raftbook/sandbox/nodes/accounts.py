@@ -19,6 +19,7 @@ from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 KEY_HEADER: Final = b"x-mbx-apikey"
 _KEY: Final = re.compile(rb'("apiKey"\s*:\s*")([^"\\]+)')
 _NAME: Final = re.compile(rb'"(?:apiKey|account)"\s*:\s*"([^"\\]{1,36})"')
+_POSITION: Final = re.compile(rb'"from_sequence"\s*:\s*[0-9]+')
 _ACCOUNTS_PATH: Final = "/v1/accounts/"
 
 
@@ -49,10 +50,14 @@ async def open_accounts(service: SandboxService, accounts: Iterable[str]) -> Non
 
 
 class OpeningConversation:
-    """Stands between a WebSocket and its door. A message that names a new account waits for its play money."""
+    """Stands between a WebSocket and its door. A message that names a new account waits for its play money.
 
-    def __init__(self, service: SandboxService, begin: Begin, socket: Socket) -> None:
+    Unless it `may_resume`, a subscriber gets a snapshot: the sequence that it knows may be from before a reset.
+    """
+
+    def __init__(self, service: SandboxService, begin: Begin, socket: Socket, *, may_resume: bool) -> None:
         self._service = service
+        self._may_resume = may_resume
         self._socket = socket
         self._held = _HeldSocket(socket)
         self._door = begin(cast("Socket", self._held))
@@ -65,6 +70,8 @@ class OpeningConversation:
         if not is_text:
             return self._door.take(messages, is_text)
         messages = [_KEY.sub(lambda key: key[1] + account_of_key(key[2]).encode(), message) for message in messages]
+        if not self._may_resume:
+            messages = [_POSITION.sub(b'"from_sequence":null', message) for message in messages]
         if known := [*takewhile(lambda message: not self._service.play_money(_accounts_in(message)), messages)]:
             return self._door.take(known, is_text)
         self._socket.hold(self._open_and_take(messages[0]))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 import weakref
 from functools import partial
 from typing import Final
@@ -25,6 +26,8 @@ from raftbook.server.formats.problems import problem_of, problem_response
 
 _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RETRY_AFTER_S: Final = 1.0
+_RECONNECT_S: Final = 10.0
+"""For the clients whose WebSockets a reset has closed."""
 _REFUSALS: Final = {
     "unavailable": (503, "not_caught_up", "the sandbox is unavailable on request; nothing was taken"),
     "lost_answer": (504, "outcome_unknown", "the sandbox has lost this answer on request"),
@@ -49,6 +52,7 @@ class Layer:
         self._app: ASGIApp
         self._service: SandboxService
         self._resets = 0
+        self._resumes_at = 0.0
 
     def open(self, app: ASGIApp, service: SandboxService, resets: int) -> None:
         self._app, self._service, self._resets = app, service, resets
@@ -57,6 +61,8 @@ class Layer:
     def close(self) -> None:
         """Ends all that is under way. New requests wait."""
         self._is_open.clear()
+        if self._sockets:
+            self._resumes_at = time.monotonic() + _RECONNECT_S
         self.disconnect("")
         for request in self._requests:
             request.cancel()
@@ -81,6 +87,11 @@ class Layer:
             await self._serve(scope, receive, send, ahead_ns)
         except RaftbookError as error:
             await _refusal(scope, problem_of(error))(scope, receive, send)
+        except asyncio.CancelledError:
+            if self._is_open.is_set() or "status" in scope:
+                raise
+            problem = ProblemError(503, "outcome_unknown", "the sandbox was reset before it answered")
+            await _refusal(scope, problem)(scope, receive, send)
         finally:
             ahead_ns.clear()
             self._requests.discard(request)
@@ -124,7 +135,7 @@ class Layer:
 
     def _begin(self, begin: Begin, path: str, socket: Socket) -> Conversation:
         self._sockets[socket] = path
-        return OpeningConversation(self._service, begin, socket)
+        return OpeningConversation(self._service, begin, socket, may_resume=time.monotonic() > self._resumes_at)
 
 
 def _is_of_browser(scope: Scope) -> bool:

@@ -46,7 +46,7 @@ def level_to_json(level: tuple[int, int], instrument: Instrument) -> list[str]:
 
 
 def instrument_to_json(
-    instrument: Instrument, status: TradingStatus, *, has_permission_sets: bool, has_lists: bool
+    instrument: Instrument, status: TradingStatus, *, has_permission_sets: bool, has_lists: bool, is_strict: bool
 ) -> Json:
     """An entry of `exchangeInfo`. The feature level that has lists also has take-profits, trailing stops and pegs."""
     order_types = ["LIMIT", "LIMIT_MAKER", "MARKET", "STOP_LOSS", "STOP_LOSS_LIMIT"]
@@ -74,7 +74,7 @@ def instrument_to_json(
         "pegInstructionsAllowed": has_lists,
         "isSpotTradingAllowed": True,
         "isMarginTradingAllowed": False,
-        "filters": filters_to_json(instrument, has_trailing=has_lists),
+        "filters": filters_to_json(instrument, has_trailing=has_lists, is_strict=is_strict),
         "permissions": [],
         "permissionSets": [["SPOT"]] if has_permission_sets else [],
         "defaultSelfTradePreventionMode": PREVENTIONS[instrument.self_trade_prevention],
@@ -82,7 +82,7 @@ def instrument_to_json(
     }
 
 
-def filters_to_json(instrument: Instrument, *, has_trailing: bool) -> list[Json]:
+def filters_to_json(instrument: Instrument, *, has_trailing: bool, is_strict: bool) -> list[Json]:
     """The price's comes first, and both of the notional are never missing: some clients rely on each."""
     prices, quantities = instrument.price_decimals, instrument.quantity_decimals
     tick, lot = decimal_text(instrument.tick_size, prices), decimal_text(instrument.lot_size, quantities)
@@ -104,14 +104,14 @@ def filters_to_json(instrument: Instrument, *, has_trailing: bool) -> list[Json]
         {
             "filterType": "MIN_NOTIONAL",
             "minNotional": notional(instrument, instrument.min_notional or 0),
-            "applyToMarket": False,
+            "applyToMarket": is_strict,
             "avgPriceMins": 0,
         },
         {"filterType": "ICEBERG_PARTS", "limit": MOST_TIPS},
         {
             "filterType": "NOTIONAL",
             "minNotional": notional(instrument, instrument.min_notional or 0),
-            "applyMinToMarket": False,
+            "applyMinToMarket": is_strict,
             "maxNotional": notional(instrument, most_notional),
             "applyMaxToMarket": False,
             "avgPriceMins": 0,

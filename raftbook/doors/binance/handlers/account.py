@@ -160,7 +160,9 @@ async def filters(call: Call) -> Json:
     has_trailing = call.reads.state.exchange.feature_level >= LEVEL
     return {
         "exchangeFilters": [],
-        "symbolFilters": market_shapes.filters_to_json(call.instrument(), has_trailing=has_trailing),
+        "symbolFilters": market_shapes.filters_to_json(
+            call.instrument(), has_trailing=has_trailing, is_strict=call.is_strict
+        ),
         "assetFilters": [],
     }
 

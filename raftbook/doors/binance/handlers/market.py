@@ -75,7 +75,9 @@ async def exchange_info(call: Call) -> Json:
 
     def write(instrument: Instrument) -> Json:
         status = statuses[instrument.symbol]
-        return market_shapes.instrument_to_json(instrument, status, has_permission_sets=has_sets, has_lists=has_lists)
+        return market_shapes.instrument_to_json(
+            instrument, status, has_permission_sets=has_sets, has_lists=has_lists, is_strict=call.is_strict
+        )
 
     return {
         "timezone": "UTC",

@@ -75,7 +75,24 @@ def new_order(call: Call, exchange: Exchange) -> NewOrder:
         need = "The setting [binance] strict" if call.is_strict else _what_is_new(values)
         if need is not None:
             raise below_level(call, need)
-    return _made_strict(call, command) if call.is_strict else command
+    if not call.is_strict:
+        return command
+    if command.price is None and command.peg is None:
+        _check_notional(call, exchange, command)
+    return _made_strict(call, command)
+
+
+def _check_notional(call: Call, exchange: Exchange, command: NewOrder) -> None:
+    """The exchange checks only orders that have a price. Others count at their stop price, or at the last trade."""
+    instrument = call.instrument_in(exchange)
+    last = exchange.books[instrument.symbol].last_price
+    price = command.stop_price or (None if last is None else Number(last, instrument.price_decimals))
+    worth = command.spend or command.proceeds
+    if worth is None and price is not None:
+        worth = Number(price.mantissa * command.quantity.mantissa, price.decimals + command.quantity.decimals)
+    decimals = instrument.price_decimals + instrument.quantity_decimals
+    if worth is not None and worth.mantissa * 10**decimals < (instrument.min_notional or 0) * 10**worth.decimals:
+        raise BinanceError(fault_of_refusal(Reason.NOTIONAL_TOO_SMALL, None, command))
 
 
 def check_terms(values: dict[str, Any], kind: Kind) -> None:

@@ -1,0 +1,92 @@
+"""Sandboxes that move: the command, recorded prices, and several nodes."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+
+import httpx
+import pytest
+
+from raftbook.errors import ConfigError, ProblemError
+from raftbook.sandbox import Sandbox
+
+
+def wait_for(condition):
+    deadline = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+def refuses(url):
+    try:
+        httpx.get(f"{url}/healthz", trust_env=False)
+    except httpx.TransportError as error:
+        return isinstance(error, httpx.ConnectError)
+    return False
+
+
+@pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGKILL])
+def test_the_command_trades_by_itself_and_its_nodes_end_with_it(tmp_path, program_at, ending):
+    command = [sys.executable, "-m", "cli", "sandbox", "--port", "0", "--seed", "7", "--symbols", "BTCUSDT"]
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    with subprocess.Popen([*command, "-o", "json"], stdout=subprocess.PIPE, env=environment) as process:
+        try:
+            told = json.loads(process.stdout.readline())
+            assert told == {"url": told["url"], "urls": [told["url"]], "seed": 7}
+            assert told["url"].startswith("http://127.0.0.1:")
+            bot = program_at(told["url"])
+            wait_for(lambda: bot.prices() != {"BTCUSDT": "60000.00"})
+        finally:
+            process.send_signal(ending)
+    wait_for(lambda: refuses(told["url"]))
+    assert ending is signal.SIGKILL or list(tmp_path.iterdir()) == []
+
+
+def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_stays(tmp_path, program_at):
+    rows = ["time,open,high,low,close", "2021-05-19 00:00,42000,42100,41000,41500"]
+    rows += ["2021-05-19 00:01,41500,43000.01,30000,36000", "2021-05-19 00:02,36000,37000,35000,36500.5"]
+    (tmp_path / "crash.csv").write_text("\n".join(rows))
+    with Sandbox(prices=tmp_path / "crash.csv", symbols="BTCUSDT", speed=240) as sandbox:
+        bot = program_at(sandbox.url)
+
+        def traded():
+            trades = bot.http.get("/api/v3/trades", params={"symbol": "BTCUSDT", "limit": 1000}).json()
+            return [float(trade["price"]) for trade in trades]
+
+        wait_for(lambda: traded()[-3:] == [36_500.5] * 3)
+        assert {42_100, 41_000, 43_000.01, 30_000, 37_000, 35_000} <= set(traded())
+        assert min(traded()) == 30_000
+
+
+def test_a_file_that_cannot_be_played_is_told_before_anything_starts(tmp_path):
+    (tmp_path / "notes.csv").write_text("nothing,here\n")
+    with pytest.raises(ConfigError, match=r"cannot start: .*notes\.csv"), Sandbox(prices=tmp_path / "notes.csv"):
+        pass
+
+
+def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
+    with Sandbox(nodes=3, symbols="BTCUSDT") as sandbox:
+        bots = dict(zip(("n1", "n2", "n3"), map(program_at, sandbox.urls), strict=True))
+        bots["n3"].http.post("/sandbox/price", json={"symbol": "BTCUSDT", "price": "59000"})
+        assert [bot.prices() for bot in bots.values()] == [{"BTCUSDT": "59000.00"}] * 3
+        sandbox.fail("ban")
+        assert [bots[node].rest().status_code for node in ("n2", "n3")] == [418, 200]
+        for asks_leader in (True, False):
+            leader = bots["n1"].http.get("/v1/node").json()["leader"]
+            asked = leader if asks_leader else next(node for node in bots if node != leader)
+            killed = bots[asked].http.post("/sandbox/faults", json={"kind": "kill_leader", "seconds": 600})
+            down = str(bots[killed.json()["killed"]].http.base_url)
+            wait_for(lambda down=down: refuses(down))
+            with pytest.raises(ProblemError, match="not back yet"):
+                sandbox.fail("kill_leader")
+            sandbox.set_price("BTCUSDT", 58_000 + asks_leader)
+            sandbox.end_faults()
+            assert not refuses(down)
+        wait_for(lambda: [len(bot.open_orders()) for bot in bots.values()] == [1, 1, 1])
+        sandbox.fail("kill_leader", seconds=600)
+        sandbox.reset()
+        assert [(bot.prices(), bot.open_orders()) for bot in bots.values()] == [({"BTCUSDT": "60000.00"}, [])] * 3

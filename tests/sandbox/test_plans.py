@@ -1,0 +1,99 @@
+"""What options and files lead to, before anything starts."""
+
+import json
+import socket
+import subprocess
+import sys
+
+import pytest
+
+from raftbook.errors import RaftbookError
+from raftbook.sandbox.faults import Fault, Faults, Visitor
+from raftbook.sandbox.options import Options
+from raftbook.sandbox.plan import plan_of
+from raftbook.vocabulary.types import Number
+
+
+def symbol(base, quote, tick, step, status="TRADING"):
+    filters = [
+        {"filterType": "PRICE_FILTER", "tickSize": tick},
+        {"filterType": "LOT_SIZE", "minQty": step, "maxQty": "92141578.00000000", "stepSize": step},
+        {"filterType": "NOTIONAL", "minNotional": "1.00000000", "maxNotional": "9000000.00000000"},
+        {"filterType": "PERCENT_PRICE_BY_SIDE", "bidMultiplierUp": "1.2", "bidMultiplierDown": "0.5"},
+    ]
+    return {"symbol": base + quote, "status": status, "baseAsset": base, "quoteAsset": quote, "filters": filters}
+
+
+@pytest.fixture
+def plan(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    symbols = [symbol("SHIB", "USDT", "0.00000001", "1.00"), symbol("NEW", "BTC", "0.00000010", "0.01000000")]
+    (tmp_path / "info.json").write_text(json.dumps({"symbols": [*symbols, symbol("OLD", "BTC", "1", "1", "BREAK")]}))
+    (tmp_path / "all.json").write_text(json.dumps({"symbols": [symbol(f"C{n}", "USDT", "1", "1") for n in range(51)]}))
+    (tmp_path / "XRP_ETH-1m.csv").write_text("time,price\n1570752000,0.00141342\n1570752060,0.00141266\n")
+    return lambda **options: plan_of(Options(**options), tmp_path)
+
+
+def test_binances_symbols_get_decimals_that_fit(plan):
+    config = plan(exchange_info="info.json").config
+    assert {asset.asset: asset.decimals for asset in config.assets} == {"SHIB": 4, "USDT": 8, "BTC": 9, "NEW": 8}
+    shib, new = config.instruments
+    assert (shib.price_decimals, shib.quantity_decimals, new.price_decimals, new.quantity_decimals) == (8, 0, 7, 2)
+    assert (shib.min_notional, shib.price_band) == (Number(1, 0), Number(2000, 2))
+
+
+def test_recorded_prices_bring_their_own_symbol(plan):
+    planned = plan(prices=("XRP_ETH-1m.csv",))
+    assert planned.prices == {"BTCUSDT": 60_000, "ETHUSDT": 3_000, "ETHBTC": 0.05, "XRPETH": 0.00141342}
+    assert planned.pairs["XRPETH"] == ("XRP", "ETH", 1e-8)
+
+
+def test_a_sandbox_takes_only_the_markets_of_a_configuration(plan):
+    config = plan(config="spot-3", symbols=("ETHBTC",)).config
+    assert [one.symbol for one in config.instruments] == ["ETHBTC"]
+    assert [node.api.host for node in config.nodes] == ["127.0.0.1"]
+    assert config.binance.strict
+
+
+@pytest.mark.parametrize(
+    ("options", "told"),
+    [
+        ({"symbols": ("BTCUSD",)}, "no symbol BTCUSD; it has BTCUSDT"),
+        ({"exchange_info": "info.json", "symbols": ("SHIBUSD",)}, "it has SHIBUSDT"),
+        ({"exchange_info": "all.json"}, "51 symbols, .* --symbols C0USDT,C1USDT"),
+        ({"exchange_info": "XRP_ETH-1m.csv"}, "is no answer of exchangeInfo"),
+        ({"exchange_info": "missing.json"}, "cannot be read"),
+        ({"exchange_info": "info.json", "config": "spot"}, "leave one out"),
+        ({"config": "single"}, "use a configuration with money"),
+        ({"config": "spot", "prices": ("XRP_ETH-1m.csv",)}, "has no symbol 'XRPETH'"),
+        ({"prices": ("BTCUSDT=XRP_ETH-1m.csv",)}, "too fine for its tick"),
+        ({"prices": ("XRP_ETH-1m.csv",) * 2}, "two files"),
+        ({"prices": ("XRP_ETH-1m.csv",), "symbols": ("ETHBTC",)}, "not in --symbols"),
+        ({"prices": ("XRP_ETH-1m.csv",), "still": True}, "need a market that moves"),
+        ({"nodes": 10}, "1 to 9 nodes"),
+        ({"port": 65_535, "nodes": 3}, "give a lower one"),
+    ],
+)
+def test_options_that_cannot_work_say_what_to_do(plan, options, told):
+    with pytest.raises(RaftbookError, match=told):
+        plan(**options)
+
+
+def test_a_port_in_use_is_told(plan):
+    with socket.create_server(("127.0.0.1", 0)) as other, pytest.raises(RaftbookError, match="another --port"):
+        plan(port=other.getsockname()[1])
+
+
+def test_a_lost_answer_waits_for_a_request_that_changes_something_and_an_outage_ends_in_time():
+    faults, read, order = Faults(), Visitor("/time", True, False), Visitor("/order", False, True)
+    faults.add(Fault("lost_answer"), 0)
+    assert [faults.take(one, 0) for one in (read, order, order)] == [None, Fault("lost_answer"), None]
+    faults.add(Fault("unavailable", seconds=5), 0)
+    assert [faults.take(read, now) is not None for now in (0, 1, 4.9, 5)] == [True, True, True, False]
+
+
+def test_the_plugin_imports_nothing_of_weight():
+    program = "import sys, pytest; known = {*sys.modules}; import raftbook.sandbox.pytest_plugin; "
+    program += "print(*sorted({*sys.modules} - known))"
+    imported = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
+    assert imported.split() == ["raftbook", "raftbook.errors", "raftbook.sandbox", "raftbook.sandbox.pytest_plugin"]

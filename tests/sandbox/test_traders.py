@@ -1,0 +1,152 @@
+"""The maker and the taker, with the real engine."""
+
+from decimal import Decimal
+
+import pytest
+
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import ProblemError
+from raftbook.json_format import command_from_fields
+from raftbook.sandbox.market.markets import assets_for, deposits_for, like_binance, pairs_of, values_of
+from raftbook.sandbox.market.prices import Playback, Prices
+from raftbook.sandbox.market.traders import TRADERS, Traders, units_of
+from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary.commands import SetStatus
+from raftbook.vocabulary.types import NEWEST_LEVEL, OrderStatus, TradingStatus
+
+BTC = like_binance("BTCUSDT", "BTC", "USDT", Decimal("0.01"), Decimal("0.00001"), min_notional="5", price_band="80")
+NARROW = like_binance(
+    "NARROW", "X", "USD", Decimal("0.05"), Decimal(1), price_band="2", max_quantity="20", max_open_orders=30
+)
+SHIB = like_binance("SHIBUSDT", "SHIB", "USDT", Decimal("1e-8"), Decimal(1), min_notional="1")
+
+
+class Market:
+    def __init__(self, instrument=BTC):
+        self.symbol, self.exchange = instrument.symbol, Exchange(feature_level=NEWEST_LEVEL)
+        self.values = values_of(pairs := pairs_of([instrument]), {})
+        self.prices, self.traders = Prices(pairs, self.values, 1), Traders(self.values, 1)
+        self.execute([*assets_for([instrument], self.values), instrument])
+        self.execute([*self.traders.opening(self.exchange), *deposits_for("bot", self.exchange.assets, self.values)])
+        self.book = self.exchange.books[self.symbol]
+        self.move(self.prices.of(self.symbol))
+
+    def execute(self, commands):
+        run = RawRun("test", self.exchange.watermarks.get("test", 0) + 1, tuple(map(encode_command, commands)))
+        return list(self.exchange.execute(self.exchange.log_index + 1, encode_entry(1, [run])))
+
+    def move(self, price):
+        target = units_of(price, self.book.instrument)
+        for commands in self.traders.move(lambda: self.exchange, self.symbol, target):
+            self.execute(commands)
+        assert self.book.last_price == target
+
+    def live(self, price):
+        commands = self.traders.live(self.exchange, self.symbol, units_of(price, self.book.instrument))
+        assert all(execution.accepted for execution in self.execute(commands))
+
+    def enter(self, name, side, **terms):
+        fields = {"symbol": self.symbol, "account": "bot", "client_order_id": name, "side": side, **terms}
+        assert self.execute([command_from_fields("new", fields)])[0].accepted
+
+    def order(self, name):
+        return self.exchange.order_by_client_id("bot", name)
+
+    def average(self, name):
+        return self.order(name).notional / self.order(name).filled_quantity / 100
+
+
+@pytest.mark.parametrize("instrument", [BTC, SHIB], ids=lambda one: one.symbol)
+def test_each_step_has_a_trade_and_leaves_twenty_levels_a_side_around_the_price(instrument):
+    market = Market(instrument)
+    for _ in range(40):
+        market.prices.wander(5)
+        trades = market.book.trades[-1]
+        market.live(price := market.prices.of(market.symbol))
+        assert market.book.trades[-1] != trades
+        assert min(map(len, market.exchange.depth(market.symbol))) >= 20
+        assert market.book.last_price == pytest.approx(units_of(price, market.book.instrument), rel=0.002)
+    market.exchange.check()
+
+
+def test_an_order_that_is_better_than_the_price_is_filled_bit_by_bit():
+    market = Market()
+    market.enter("bid", "buy", price="60002", quantity="1.5")
+    market.live(59_900)
+    assert 0 < market.order("bid").filled_quantity < market.order("bid").quantity
+    while market.order("bid").status is not OrderStatus.FILLED:
+        market.live(59_900)
+    assert market.average("bid") == 60_002
+
+
+def test_half_of_the_push_of_a_large_order_stays():
+    market = Market()
+    market.enter("large", "buy", order_type="market", quantity="1.6")
+    fair = market.traders.fair_price(market.exchange, "BTCUSDT", 6_000_000)
+    assert fair == (6_000_000 + market.book.last_price) // 2 > 6_000_000
+
+
+def test_a_move_fills_the_orders_on_its_way_and_stops_near_their_prices():
+    market = Market()
+    market.enter("iceberg", "buy", price="58000", quantity="0.5", display_quantity="0.1")
+    market.enter("last", "buy", price="54000", quantity="0.1")
+    market.enter("beyond", "buy", price="53999.99", quantity="0.1")
+    market.enter("stop", "sell", order_type="stop", stop_price="57000", quantity="0.2")
+    market.enter("trail", "sell", order_type="stop", trailing_percent="7", quantity="0.2")
+    market.move(54_000)
+    assert [order.client_order_id for order in market.exchange.orders("bot")] == ["beyond"]
+    assert market.average("stop") == pytest.approx(57_000, abs=30)
+    assert market.average("trail") == pytest.approx(55_800, abs=30)
+
+
+def test_a_stop_at_the_target_does_not_have_the_last_word():
+    market = Market()
+    market.enter("stop", "sell", order_type="stop", stop_price="59000", quantity="1")
+    market.move(59_000)
+    assert market.order("stop").status is OrderStatus.FILLED
+
+
+@pytest.mark.parametrize(("instrument", "factor"), [(BTC, 0.2), (SHIB, 4), (NARROW, 0.9), (NARROW, 1.1)])
+def test_a_move_keeps_within_the_limits_of_the_instrument(instrument, factor):
+    market = Market(instrument)
+    market.move(market.prices.of(market.symbol) * factor)
+    assert market.book.status is TradingStatus.TRADING
+    assert all(market.exchange.depth(market.symbol))
+
+
+def test_a_halted_instrument_is_left_alone():
+    market = Market()
+    market.execute([SetStatus("BTCUSDT", TradingStatus.HALTED)])
+    assert market.traders.live(market.exchange, "BTCUSDT", 6_000_000) == []
+    with pytest.raises(ProblemError, match="halted"):
+        market.move(50_000)
+
+
+def test_the_traders_share_their_money_when_one_runs_short():
+    market = Market()
+    amount = {"account": TRADERS[0], "asset": "USDT", "amount": "990000000", "reference": "out"}
+    market.execute([command_from_fields("withdraw", amount)])
+    market.live(60_000)
+    assert market.exchange.balances(TRADERS[0], "USDT")[0].free.to_units(8) > 4e16
+
+
+def test_cross_rates_agree_and_the_seed_decides_the_path():
+    eth = like_binance("ETHUSDT", "ETH", "USDT", Decimal("0.01"), Decimal("0.001"))
+    cross = like_binance("ETHBTC", "ETH", "BTC", Decimal("0.00001"), Decimal("0.001"))
+    pairs = pairs_of([BTC, eth, cross])
+    walks = [Prices(pairs, values_of(pairs, {}), seed) for seed in (1, 1, 2)]
+    for prices in walks:
+        prices.fixed = {"ETHBTC": 0.04}
+        prices.wander(3_600)
+        assert prices.of("ETHUSDT") / prices.of("BTCUSDT") == pytest.approx(prices.of("ETHBTC"))
+    assert walks[0].all() == walks[1].all() != walks[2].all()
+
+
+def test_a_fast_playback_keeps_the_extremes_in_their_order():
+    prices = [5, 6, 9, 4, 5, 6, 5, 1, 3, 2, 3, 2, 3, 2, 3, 2, 3, 2, 3, 4]
+    playback = Playback(enumerate(prices))
+    assert playback.advance(1) == [5, 6]
+    played = playback.advance(100)
+    assert (played[:2], played[-1]) == ([9, 1], 4)
+    assert len(played) <= 8
+    assert playback.advance(100) == []
