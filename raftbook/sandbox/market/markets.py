@@ -20,7 +20,7 @@ PLAY_DOLLARS: Final = 100_000
 """What an account gets of each asset."""
 _SUPPLY_DOLLARS: Final = 10**10
 """So much of each asset should fit 64 bits."""
-_LEAST_SUPPLY_DOLLARS: Final = 10**8
+_LEAST_SUPPLY_DOLLARS: Final = 5 * 10**8
 _USUAL_DECIMALS: Final = 8
 _USUAL_TICKS: Final = 10_000
 """The price of an asset that `_KNOWN` lacks."""

@@ -20,9 +20,9 @@ from raftbook.vocabulary.types import Side
 _NS: Final = 10**9
 _CANDLES: Final = ((60, 1_000), (300, 1_000), (900, 1_000), (3_600, 1_000), (86_400, 365))
 """At least so many candles of each length in seconds have trades, besides the present one."""
-_DOLLARS_PER_S: Final = 600
-"""In each of the four trades of a candle. So the past has about the volume of the present."""
-_MOST_DOLLARS: Final = 2_000_000
+_DOLLARS_PER_S: Final = (40, 500)
+"""For each of the four trades of a candle: long ago, and lately. Four orders could not carry a whole day of today."""
+_GROWTH_NS: Final = 10 * 86_400 * _NS
 _ENTRIES_BETWEEN_TRANSFERS: Final = 16
 
 
@@ -43,12 +43,14 @@ def past(
     walk = Prices(pairs, values, f"past {seed}")
     for number, (time, length_s, wanted) in enumerate(reversed([*_backwards(walk, draw, now)])):
         commands: list[Command] = []
+        dollars_per_s = _DOLLARS_PER_S[0] + _DOLLARS_PER_S[1] * math.exp((time - now) / _GROWTH_NS)
         for symbol, orders in makers.items():
             instrument = instruments[symbol]
             price = units_of(wanted[symbol], instrument)
             last = lasts.get(symbol, price)
             lasts[symbol] = price = step_towards(last, price, instrument)
-            dollars = min(_MOST_DOLLARS, _DOLLARS_PER_S * length_s) * (0.2 + draw.random())
+            busy = min(2.0, 0.3 + abs(price / last - 1) / _usual_move(length_s))
+            dollars = dollars_per_s * length_s * busy * (0.5 + draw.random())
             commands += orders.trade(Side.BUY if price < last else Side.SELL, price, dollars)
             if number % _ENTRIES_BETWEEN_TRANSFERS == 0:
                 commands += orders.transfers()
@@ -56,6 +58,10 @@ def past(
     for symbol, instrument in instruments.items():
         for commands in traders.move(lambda: exchange, symbol, units_of(prices[symbol], instrument)):
             yield now, commands
+
+
+def _usual_move(length_s: int) -> float:
+    return 0.0001 * math.sqrt(length_s)
 
 
 def _backwards(prices: Prices, draw: Random, now: int) -> Iterator[tuple[int, int, dict[str, float]]]:
@@ -73,7 +79,7 @@ def _backwards(prices: Prices, draw: Random, now: int) -> Iterator[tuple[int, in
             early, late = {}, {}
             for symbol, close in closes.items():
                 ratio = close / opens[symbol]
-                usual = math.copysign(0.0001 * math.sqrt(length_s), ratio - 1) if ratio != 1 else 0.0
+                usual = math.copysign(_usual_move(length_s), ratio - 1) if ratio != 1 else 0.0
                 early[symbol], late[symbol] = opens[symbol] * (1 - usual * wicks[0]), close * (1 + usual * wicks[1])
             for quarter, wanted in ((3, closes), (2, late), (1, early), (0, opens)):
                 yield min(now, start_s * _NS + quarter * length_s * _NS // 4), length_s, wanted

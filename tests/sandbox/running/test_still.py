@@ -54,7 +54,7 @@ def test_an_account_has_its_money_for_its_first_order_at_every_door_of_v1(sandbo
     for account in ("over-http", "second", "in-binary"):
         assert client.buy("BTCUSDT", "0.01", account=account)["order"]["status"] == "filled"
     assert len(client.balances(account="only-read")) == 3
-    assert len(client.transfers(account="second")) == 3
+    assert client.balances(account="second", asset="ETH")[0]["balance"] == "33.00000000"
 
 
 def test_a_market_order_fills_and_pays_its_fee_in_what_it_gets(bot):
