@@ -134,10 +134,10 @@ async def _end_tasks() -> None:
 
 
 class Blocking(Generic[_Original]):
-    """Stands for `original`, which is on the loop of `runner`."""
+    """Stands for `original`, which is on the loop of `thread`. Released programs may use this name."""
 
-    def __init__(self, runner: Runner, original: _Original) -> None:
-        self._runner = runner
+    def __init__(self, thread: Runner, original: _Original) -> None:
+        self._runner = thread
         self._original = original
 
     def __enter__(self) -> Self:
@@ -199,8 +199,8 @@ class SyncFeed(Blocking[Feed]):
     stale_since: int | None = same_as("_original")
     """The time, in ns since the epoch, from which the feed may be out of date; None while it is up to date."""
 
-    def __init__(self, runner: Runner, feed: Feed) -> None:
-        super().__init__(runner, feed)
+    def __init__(self, thread: Runner, feed: Feed) -> None:
+        super().__init__(thread, feed)
 
     def __iter__(self) -> Iterator[FeedMessage]:
         return self
@@ -245,8 +245,8 @@ class SyncBook(Blocking[LiveBook]):
     stale_since: int | None = same_as("_original")
     """The time, in ns since the epoch, from which the book may be out of date; None while it is up to date."""
 
-    def __init__(self, runner: Runner, book: LiveBook) -> None:
-        super().__init__(runner, book)
+    def __init__(self, thread: Runner, book: LiveBook) -> None:
+        super().__init__(thread, book)
 
     def _repr_html_(self) -> str:
         return book_html(self.symbol, *self.depth(MOST_SHOWN))

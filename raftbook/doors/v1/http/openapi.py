@@ -24,7 +24,7 @@ from raftbook.json_format.forms import FORMS
 from raftbook.security.signing import KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 from raftbook.server.formats.media_types import CBOR, JSON
 from raftbook.server.formats.problems import LOG_INDEX_HEADER
-from raftbook.vocabulary.commands import TABLE, NewList, RaiseLevel
+from raftbook.vocabulary.commands import TABLE, RaiseLevel
 from raftbook.vocabulary.types import Role
 
 Json = dict[str, Any]
@@ -53,7 +53,7 @@ _EITHER: Final = {
 }
 """A command has exactly one of these fields."""
 
-_APART: Final = tuple(row.op for row in TABLE if (row.level > 1 and row.kind is not NewList) or row.kind is RaiseLevel)
+_APART: Final = tuple(row.op for row in TABLE if row.level > 1 or row.kind is RaiseLevel)
 """Commands that the schema of several commands leaves out."""
 
 
@@ -164,8 +164,8 @@ class _Schemas:
         op = route.declared.command
         if op == MANY:
             anything = {
-                "description": "A command about the cluster or money, as its own route describes it. An element that "
-                "is not a valid command gets a report with the `reason` malformed."
+                "description": "A list, or a command about the cluster or money, as its own route describes it. An "
+                "element that is not a valid command gets a report with the `reason` malformed."
             }
             several = [{"$ref": _REF.format(name=form.__name__)} for op, form in FORMS.items() if op not in _APART]
             most = self.limits.max_commands_per_request
