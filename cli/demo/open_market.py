@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from typing import Final
 
 from cli.common.access import DEFAULT_URL
 from cli.display.output import OutputFormat, print_json, wants_table
+from raftbook.errors import RaftbookError
 from raftbook.sandbox.director import running
 from raftbook.sandbox.market.markets import Markets, assets_for, deposits_for, pairs_of, usual_instruments, values_of
 from raftbook.sandbox.options import Options
@@ -41,5 +43,5 @@ async def run_open_market(kill_every_s: float | None, seed: int, rate: int, outp
             print_json({"pages": pages})
         while True:
             await asyncio.sleep(kill_every_s or math.inf)
-            if director.is_whole:
+            with contextlib.suppress(RaftbookError):  # The last one is not back yet, or there is no leader just now.
                 await director.kill_leader(_DOWN_S)

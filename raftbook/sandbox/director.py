@@ -67,11 +67,12 @@ class Director:
         self._commands_per_s = commands_per_s
         self._nodes = Nodes(folder, tasks, {name: getattr(self, name) for name in _CALLS})
         self._turn = asyncio.Lock()
-        """Whoever has it may change the market, or start a node."""
+        """Held to trade, to reset, to kill a node and to add a fault, so that these never overlap."""
         self._resets = 0
         self._life: asyncio.Task[None] | None = None
         self._return: asyncio.Task[None] | None = None
         """It brings a killed leader back."""
+        self._returns_now = asyncio.Event()
         self._begin()
 
     def _begin(self) -> None:
@@ -81,7 +82,6 @@ class Director:
         self._prices.fixed = {symbol: plan.prices[symbol] for symbol in plan.recordings}
         self._playbacks = {symbol: Playback(recording.points()) for symbol, recording in plan.recordings.items()}
         self._steps_at = time.monotonic() + _STEP_S
-        self._returns_now = asyncio.Event()
 
     async def start(self) -> None:
         for node_id in self.urls:
@@ -153,8 +153,9 @@ class Director:
         check_symbol(symbol, self.plan.pairs)
         instrument = next(one for one in self.plan.config.instruments if one.symbol == symbol)
         target = checked_price(Decimal(text), instrument, self.plan.prices[symbol])
-        resets, began_at = self._resets, time.monotonic()
-        first = (await self._nodes.call_one("status"))["prices"].get(symbol, target)
+        async with self._turn:
+            resets, began_at = self._resets, time.monotonic()
+            first = (await self._nodes.call_one("status"))["prices"].get(symbol, target)
         while True:
             await asyncio.sleep(max(0.0, min(_TICK_S, began_at + over_s - time.monotonic())))
             async with self._turn:
@@ -179,8 +180,8 @@ class Director:
         self._steps_at = time.monotonic() + _STEP_S
 
     async def reset(self) -> dict[str, int]:
-        await self._bring_back()
         async with self._turn:
+            await self._bring_back()
             serving, self._nodes.serving = self._nodes.serving, set()
             await self._nodes.call(serving, "close")
             self._resets += 1
@@ -196,11 +197,12 @@ class Director:
         fault = msgspec.convert(document, Fault)
         if fault.kind == "kill_leader":
             return {**document, "killed": await self.kill_leader(fault.seconds, asked_at)}
-        if fault.kind == "disconnect":
-            await self._nodes.call_all("disconnect", fault.path or "")
-        else:
-            self._faults.add(fault, time.monotonic())
-            await self._nodes.call_all("expect_faults", True)
+        async with self._turn:
+            if fault.kind == "disconnect":
+                await self._nodes.call_all("disconnect", fault.path or "")
+            else:
+                self._faults.add(fault, time.monotonic())
+                await self._nodes.call_all("expect_faults", True)
         return {**document}
 
     async def take_fault(self, visitor: Mapping[str, object]) -> Fault | None:
@@ -216,7 +218,7 @@ class Director:
         if len(self.urls) == 1:
             raise ProblemError(409, "one_node", "this sandbox has one node; start it with --nodes 3 to kill leaders")
         async with self._turn:
-            if not self.is_whole:
+            if len(self._nodes.serving) < len(self.urls):
                 detail = "a killed leader is not back yet; wait, or bring it back with DELETE /sandbox/faults"
                 raise ProblemError(409, "majority_needed", detail)
             leader = await self._leader()
@@ -228,10 +230,6 @@ class Director:
             self._return = self._tasks.create_task(self._restart(leader, _DOWN_S if down_s is None else down_s))
         return leader
 
-    @property
-    def is_whole(self) -> bool:
-        return len(self._nodes.serving) == len(self.urls)
-
     async def _leader(self) -> str:
         deadline = time.monotonic() + _ELECTION_S
         while time.monotonic() < deadline:
@@ -242,12 +240,13 @@ class Director:
         raise NoQuorumError("the nodes have no leader that could be killed")
 
     async def _restart(self, node_id: str, down_s: float) -> None:
-        await asyncio.sleep(min(down_s, _TICK_S) or _POLL_S)  # It may still be writing its last answer.
+        await asyncio.sleep(_TICK_S)  # It may still be writing its last answer.
         self._nodes.kill(node_id)
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._returns_now.wait(), down_s - _TICK_S)
         await self._nodes.start(node_id)
         await self._open(node_id, beginning=None)
+        # A fault may have been added while the node opened its folder.
         await self._nodes.call([node_id], "expect_faults", bool(self._faults.waiting(time.monotonic())))
 
     async def _bring_back(self) -> None:

@@ -63,6 +63,8 @@ class Sandbox:
         self._process: subprocess.Popen[bytes] | None = None
         self._clients = contextlib.ExitStack()
         self._announcement: dict[str, Any] = {}
+        self._asked_last = ""
+        """The node that answered `kill_leader`. If it was the leader, it still accepts connections for a moment."""
 
     def __enter__(self) -> Self:
         if self._process is not None:
@@ -175,7 +177,7 @@ class Sandbox:
 
     def _ask(self, method: str, path: str, body: object = None, *, wait_s: float = 0) -> dict[str, Any]:
         """Asks the first node that runs. Raises ProblemError if it refuses."""
-        for url in self.urls:
+        for url in sorted(self.urls, key=lambda url: url == self._asked_last):
             with contextlib.closing(HTTPConnection(url.removeprefix("http://"), timeout=_ANSWER_S + wait_s)) as node:
                 try:
                     node.request(method, f"/sandbox{path}", None if body is None else json.dumps(body, default=str))
@@ -187,5 +189,7 @@ class Sandbox:
                     raise OutcomeUnknownError(f"{url} did not answer {method} /sandbox{path}: {error}") from error
             if response.status >= 400:
                 raise ProblemError(response.status, document["code"], document["detail"])
+            if "killed" in document:
+                self._asked_last = url
             return document
         raise UnreachableError("the sandbox has ended; `close` prints why")

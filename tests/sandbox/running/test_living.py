@@ -6,6 +6,8 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import closing
+from http.client import HTTPConnection
 
 import httpx
 import pytest
@@ -90,3 +92,13 @@ def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
         sandbox.fail("kill_leader", seconds=600)
         sandbox.reset()
         assert [(bot.prices(), bot.open_orders()) for bot in bots.values()] == [({"BTCUSDT": "60000.00"}, [])] * 3
+
+        # A reset that comes while the leader is being killed.
+        leader = bots["n1"].http.get("/v1/node").json()["leader"]
+        follower = next(bot.http.base_url for node, bot in bots.items() if node != leader)
+        kill, reset = (HTTPConnection(follower.host, follower.port, timeout=120) for _ in range(2))
+        with closing(kill), closing(reset):
+            reset.connect()
+            kill.request("POST", "/sandbox/faults", '{"kind": "kill_leader", "seconds": 600}')
+            reset.request("POST", "/sandbox/reset")
+            assert (kill.getresponse().status, reset.getresponse().status) == (200, 200)
