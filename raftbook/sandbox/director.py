@@ -24,6 +24,7 @@ from raftbook.sandbox.market.markets import Markets
 from raftbook.sandbox.market.prices import Playback, Prices, checked_price
 from raftbook.sandbox.options import Options
 from raftbook.sandbox.plan import Plan, plan_of
+from raftbook.trial.local_cluster import ended_at_once
 
 _STEP_S: Final = 1.0
 """Between two steps of the traders."""
@@ -45,7 +46,8 @@ async def running(
     `markets` replace the usual ones. The traders send at most `commands_per_s`.
     """
     with tempfile.TemporaryDirectory(prefix="raftbook-sandbox-", ignore_cleanup_errors=True) as folder:
-        plan = plan_of(options, Path(folder), markets)
+        with ended_at_once():  # A large file of prices takes minutes.
+            plan = plan_of(options, Path(folder), markets)
         try:
             async with asyncio.TaskGroup() as tasks:
                 director = Director(plan, Path(folder), tasks, commands_per_s)
@@ -86,7 +88,8 @@ class Director:
     async def start(self) -> None:
         for node_id in self.urls:
             await self._nodes.start(node_id)
-        write_beginning(self.plan, self._beginning)  # Meanwhile, the nodes do their imports.
+        with ended_at_once():
+            write_beginning(self.plan, self._beginning)  # Meanwhile, the nodes do their imports.
         await self._open(*self.urls, beginning=self._beginning)
         if not self.plan.is_still:
             self._life = self._tasks.create_task(self._live())

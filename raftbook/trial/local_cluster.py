@@ -12,6 +12,7 @@ Every node has its own folder, log file and copy of the configuration. Closing t
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import os
 import secrets
@@ -21,7 +22,7 @@ import subprocess
 import sys
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, Self, TypeAlias, TypeVar
 
@@ -388,6 +389,21 @@ def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
     comes only where `work` waits.
     """
     return asyncio.run(_cancelled_by_signals(work))
+
+
+@contextlib.contextmanager
+def ended_at_once() -> Iterator[None]:
+    """Inside `run_until_ended`, for long work that never waits and starts no process: a signal interrupts it."""
+    usual = {
+        number: signal.signal(number, lambda number, _: sys.exit(128 + number))
+        for number in (signal.SIGINT, *END_SIGNALS)
+        if callable(signal.getsignal(number))
+    }
+    try:
+        yield
+    finally:
+        for number, handler in usual.items():
+            signal.signal(number, handler)
 
 
 async def _cancelled_by_signals(work: Coroutine[object, object, Result]) -> Result:

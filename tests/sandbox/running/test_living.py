@@ -48,6 +48,15 @@ def test_the_command_trades_by_itself_and_its_nodes_end_with_it(tmp_path, progra
     assert ending is signal.SIGKILL or list(tmp_path.iterdir()) == []
 
 
+def test_a_signal_ends_the_command_while_it_reads_a_file(tmp_path):
+    os.mkfifo(endless := tmp_path / "exchangeInfo.json")
+    command = [sys.executable, "-m", "cli", "sandbox", "--port", "0", "--exchange-info", endless]
+    with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}) as process, endless.open("w"):
+        process.terminate()
+        assert process.wait(60) == 128 + signal.SIGTERM
+    assert list(tmp_path.iterdir()) == [endless]
+
+
 def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_stays(tmp_path, program_at):
     rows = ["time,open,high,low,close", "2021-05-19 00:00,42000,42100,41000,41500"]
     rows += ["2021-05-19 00:01,41500,43000.01,30000,36000", "2021-05-19 00:02,36000,37000,35000,36500.5"]
