@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from raftbook.config.cluster import (
     BinanceConfig,
     ClusterConfig,
@@ -41,6 +43,7 @@ _MOST_NODES: Final = 9
 _MOST_SPEED: Final = 1_000_000
 _LEAST_TICKS: Final = 10
 _RESERVE_BYTES: Final = 1 << 20
+"""The disk reserve of a node. It is small, since each reset allocates it again."""
 _HOST: Final = "127.0.0.1"
 
 
@@ -62,10 +65,12 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     _check(options)
     addresses = _nodes(options)
     wanted = [*dict.fromkeys(symbol.strip() for symbol in options.symbols)]
-    limits = LimitsConfig(storage_reserve_bytes=_RESERVE_BYTES)
+    limits = LimitsConfig()
     if options.config is not None:
         given = load_config(options.config, {})
         markets, limits = Markets(given.assets, given.instruments, given.deposits), given.limits
+    if limits.storage_reserve_bytes == LimitsConfig().storage_reserve_bytes:
+        limits = replace(limits, storage_reserve_bytes=_RESERVE_BYTES)
     if options.exchange_info is not None:
         instruments = read_exchange_info(Path(options.exchange_info), wanted)
     else:

@@ -53,6 +53,7 @@ def test_a_sandbox_takes_only_the_markets_of_a_configuration(plan):
     assert [one.symbol for one in config.instruments] == ["ETHBTC"]
     assert [node.api.host for node in config.nodes] == ["127.0.0.1"]
     assert config.binance.strict
+    assert config.limits.storage_reserve_bytes == 1 << 20
 
 
 @pytest.mark.parametrize(
