@@ -78,11 +78,8 @@ class Market:
         instrument = next(one for one in self._service.config.instruments if one.symbol == symbol)
         target = checked_price(price, instrument, self._first_prices[symbol])
         self._move(symbol, target)
-        before = self._prices.all()
-        self._prices.set(symbol, target)
-        for other, wanted in self._prices.all().items():
-            if other != symbol and not math.isclose(wanted, before[other]):
-                self._follow(other, wanted)
+        for other, wanted in self._prices.move(symbol, target).items():
+            self._follow(other, wanted)
 
     def _follow(self, symbol: str, price: float) -> None:
         with contextlib.suppress(ProblemError):  # It is halted, for example.

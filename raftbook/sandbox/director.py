@@ -172,13 +172,10 @@ class Director:
     async def _move(self, symbol: str, price: float) -> None:
         """Other symbols follow, so that cross rates agree. A recording of this one ends, and the traders pause."""
         index = await self._nodes.call_one("move", symbol, price)
-        before = self._prices.all()
         self._playbacks.pop(symbol, None)
-        self._prices.set(symbol, price)
-        for other, wanted in self._prices.all().items():
-            if other != symbol and not math.isclose(wanted, before[other]):
-                with contextlib.suppress(ProblemError):  # It is halted, for example.
-                    index = await self._nodes.call_one("move", other, wanted)
+        for other, wanted in self._prices.move(symbol, price).items():
+            with contextlib.suppress(ProblemError):  # It is halted, for example.
+                index = await self._nodes.call_one("move", other, wanted)
         await self._nodes.call_all("catch_up", index)
         self._steps_at = time.monotonic() + _STEP_S
 

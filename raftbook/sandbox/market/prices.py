@@ -55,6 +55,16 @@ class Prices:
             fit_values(self.values, self.pairs, {symbol: price})
         fit_values(self.values, self.pairs, self.fixed)
 
+    def move(self, symbol: str, price: float) -> dict[str, float]:
+        """Sets the price. Returns the new prices of the other symbols that follow it."""
+        before = self.all()
+        self.set(symbol, price)
+        return {
+            other: wanted
+            for other, wanted in self.all().items()
+            if other != symbol and not math.isclose(wanted, before[other])
+        }
+
     def wander(self, duration_s: float) -> None:
         draw = self._random.gauss
         kept = math.exp(-duration_s / _PHASE_S)
