@@ -2,8 +2,8 @@
 
 | module | holds |
 |---|---|
-| traders | clients that submit each command until it has a definite answer, and their record of the answers |
-| scenario | a market with traders and failovers that ends, and is checked; `--keep`: one that stays open until Ctrl-C |
-| log_check | compares the clients' answers with the logs of all nodes |
+| command | the options |
+| scenario | a market with traders and failovers that ends, and is checked |
+| open_market | `--keep`: a sandbox that stays open until Ctrl-C |
 | view | the display |
 """

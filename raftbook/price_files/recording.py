@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from decimal import Decimal
@@ -28,8 +27,6 @@ class Recording(NamedTuple):
     first_price: Decimal
     decimals: int
     """The most that a price needs."""
-    duration_s: float
-    """The time of the last point."""
     spool: Path
 
     def points(self) -> Iterator[tuple[float, float]]:
@@ -55,13 +52,11 @@ def read_recording(path: Path, spool: Path) -> Recording:
     symbol = table.symbol or symbol_in_name(path.name) or (inner if inner and assets_of(inner) else None)
     with closing(read_points(spool)) as points:
         _, first_price = next(points)
-    ((duration_s, _),) = deque(read_points(spool, only_end=True), maxlen=1)
     return Recording(
         plain_symbol(symbol) if symbol else None,
         assets_of(symbol) if symbol else None,
         Decimal(f"{Decimal(repr(first_price)).normalize():f}"),
         table.prices.decimals,
-        duration_s,
         spool,
     )
 

@@ -65,8 +65,8 @@ def _reduced(times: list[float], prices: list[float], *, is_newest_first: bool) 
     return [times[index] for index in kept], [prices[index] for index in kept]
 
 
-def read_points(spool: Path, *, only_end: bool = False) -> Generator[tuple[float, float], None, None]:
-    """The seconds since the first point, and the price. `only_end` leaves out what the last point does not need."""
+def read_points(spool: Path) -> Generator[tuple[float, float], None, None]:
+    """The seconds since the first point, and the price."""
     with spool.open("rb") as file:
         is_newest_first, candle_s = _HEADER.unpack(file.read(_HEADER.size))
         record = _CANDLE if candle_s else _TRADE
@@ -79,8 +79,7 @@ def read_points(spool: Path, *, only_end: bool = False) -> Generator[tuple[float
             return reversed(records) if is_newest_first else records
 
         origin, latest = next(iter(block(0)))[0], -inf
-        starts = range(max(count - _BLOCK_RECORDS, 0) if only_end else 0, count, _BLOCK_RECORDS)
-        for time, *prices in chain.from_iterable(map(block, starts)):
+        for time, *prices in chain.from_iterable(map(block, range(0, count, _BLOCK_RECORDS))):
             for offset, price in _spread(prices, candle_s):
                 latest = max(round(time - origin + offset, 6), round(latest + _STEP_S, 6))
                 yield latest, price

@@ -61,13 +61,11 @@ class Record:
 class Ledger:
     """The records of all traders of one cluster.
 
-    `keeps` bounds the memory: only "counts", also the "answers", or also the whole "reports". `unknown_field` is a
-    field of orders that some nodes do not tell, because they run an earlier release.
+    `keeps` bounds the memory: only the "answers", or also the whole "reports". `unknown_field` is a field of orders
+    that some nodes do not tell, because they run an earlier release.
     """
 
-    def __init__(
-        self, keeps: Literal["counts", "answers", "reports"] = "answers", *, unknown_field: str | None = None
-    ) -> None:
+    def __init__(self, keeps: Literal["answers", "reports"] = "answers", *, unknown_field: str | None = None) -> None:
         self._keeps = keeps
         self._unknown_field = unknown_field
         self.records: list[Record] = []
@@ -85,8 +83,7 @@ class Ledger:
     def add(self, commands: Iterable[Command]) -> list[Record]:
         records = [Record(command) for command in commands]
         self.commands += len(records)
-        if self._keeps != "counts":
-            self.records += records
+        self.records += records
         return records
 
     def attempt(self, record: Record, node_id: str | None) -> Attempt:
@@ -108,8 +105,7 @@ class Ledger:
         self.outcomes["accepted" if answer.is_accepted else "rejected"] += 1
         if answer.log_index is not None and answer.log_index > self.last_index:
             self.last_index = answer.log_index
-            if self._keeps != "counts":
-                self.growth_times.append(attempt.answered_at)
+            self.growth_times.append(attempt.answered_at)
 
     def answer_of(self, report: Report) -> Answer:
         """The first order of a list stands for it."""

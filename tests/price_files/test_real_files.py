@@ -31,7 +31,7 @@ def test_it_is_read(name, markets, tmp_path):
     assert is_price_file(markets / name)
     assert recording[:4] == ("".join(assets), assets, Decimal(first), decimals)
     assert points[0] == (0, float(first))
-    assert points[-1] == (recording.duration_s, last)
+    assert points[-1][1] == last
     assert all(one[0] < other[0] for one, other in pairwise(points))
 
 

@@ -104,7 +104,7 @@ def read(tmp_path):
 def test_each_form_gives_the_same_path(data, path, read, tmp_path):
     recording = read(data)
     assert list(recording.points()) == list(recording.points()) == path
-    assert recording[:5] == (None, None, Decimal("10.5"), 2, path[-1][0])
+    assert recording[:4] == (None, None, Decimal("10.5"), 2)
     assert is_price_file(tmp_path / "prices.csv")
 
 
@@ -123,7 +123,7 @@ def test_trades_are_reduced_to_four_a_second_across_chunks(order, read, monkeypa
     times, prices = zip(*recording.points(), strict=True)
     assert list(prices) == expected
     assert all(one < other for one, other in pairwise(times))
-    assert times[-1] == recording.duration_s == pytest.approx(trades[-1][0] - trades[0][0], abs=1e-5)
+    assert times[-1] == pytest.approx(trades[-1][0] - trades[0][0], abs=1e-5)
 
 
 @pytest.mark.parametrize("form", ["{},5\n", "[{},5],"])
@@ -150,7 +150,7 @@ def test_a_later_date_tells_whether_the_day_is_first(read, monkeypatch):
     monkeypatch.setattr(sources, "CHUNK_BYTES", 100)
     rows = [(START - 17 * 86400 + hour * 3600, 5) for hour in range(300)]
     for form in ("{at:%d/%m/%Y %H:%M},{p}", "{at:%m/%d/%Y %H:%M},{p}"):
-        assert read(text(form, rows)).duration_s == 299 * 3600
+        assert [*read(text(form, rows)).points()][-1][0] == 299 * 3600
 
 
 def test_one_candle_ends_at_its_close_time(read):
