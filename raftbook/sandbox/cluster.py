@@ -21,7 +21,7 @@ _MODULE: Final = "raftbook.sandbox.nodes.process"
 
 
 class Nodes:
-    """`handlers` answer the calls of the nodes, in tasks of `tasks`. One of them fails if a node ends by itself."""
+    """`handlers` answer the calls of the nodes. If a node ends by itself, a task of `tasks` raises NodeFailedError."""
 
     def __init__(self, folder: Path, tasks: asyncio.TaskGroup, handlers: Handlers) -> None:
         self._folder = folder
@@ -59,7 +59,7 @@ class Nodes:
         self._links.pop(node_id, None)
 
     def kill(self, node_id: str) -> None:
-        """With the process of its history."""
+        """Kills the process of its history too."""
         self.expect_end(node_id)
         if (process := self._processes.pop(node_id, None)) is not None:
             with contextlib.suppress(ProcessLookupError, PermissionError):

@@ -65,7 +65,7 @@ class Faults:
     def take(self, visitor: Visitor, now: float) -> Fault | None:
         """The fault of this request.
 
-        Without a path, `lost_answer` waits for a request that is no read. Only signed requests use up `clock`.
+        Without a path, `lost_answer` waits for a request that is not a read. Only signed requests use up `clock`.
         """
         ahead = None
         for fault in self.waiting(now):

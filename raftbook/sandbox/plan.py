@@ -1,4 +1,4 @@
-"""What a user asks of a sandbox, and the plan that follows. All faults of options and files show here."""
+"""What a user asks of a sandbox, and the plan that follows. It checks all options and files."""
 
 from __future__ import annotations
 

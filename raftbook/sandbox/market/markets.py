@@ -19,11 +19,11 @@ Values = Mapping[str, float]
 PLAY_DOLLARS: Final = 100_000
 """What an account gets of each asset."""
 _SUPPLY_DOLLARS: Final = 10**10
-"""So much of each asset should fit 64 bits."""
+"""This value of each asset should fit 64 bits."""
 _LEAST_SUPPLY_DOLLARS: Final = 5 * 10**8
 _USUAL_DECIMALS: Final = 8
 _USUAL_TICKS: Final = 10_000
-"""The price of an asset that `_KNOWN` lacks."""
+"""The first price, in ticks, of an asset that `_KNOWN` lacks."""
 
 CURRENCIES: Final[Values] = {
     **dict.fromkeys(("USD", "USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI"), 1.0),

@@ -35,7 +35,7 @@ _TAKEN_LEVELS: Final = 3
 _LONGEST_STEP: Final = 0.1
 """Of the price, between two trades of a move."""
 _EXACT_ROUNDS: Final = 100
-"""So often, a move stops at the price of a user's order. Then it takes larger steps."""
+"""A move stops at the prices of users' orders for this many rounds. Then it takes larger steps."""
 _MOST_ROUNDS: Final = 1_000
 _SIGN: Final = {Side.BUY: 1, Side.SELL: -1}
 

@@ -27,11 +27,11 @@ from raftbook.server.formats.problems import problem_of, problem_response
 _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RETRY_AFTER_S: Final = 1.0
 _RECONNECT_S: Final = 10.0
-"""For the clients whose WebSockets a reset has closed."""
+"""For this long after a reset has closed WebSockets, subscribers get a snapshot and cannot resume."""
 _REFUSALS: Final = {
     "unavailable": (503, "not_caught_up", "the sandbox is unavailable on request; nothing was taken"),
     "lost_answer": (504, "outcome_unknown", "the sandbox has lost this answer on request"),
-    "rate_limit": (429, "rate_limited", "the sandbox limits this request on request; nothing was taken"),
+    "rate_limit": (429, "rate_limited", "the sandbox has a rate limit on request; nothing was taken"),
     "ban": (418, "rate_limited", "the sandbox bans this address on request; nothing was taken"),
 }
 """The status, code and detail that the program gets."""
@@ -43,7 +43,7 @@ class Layer:
 
     def __init__(self, director: Link) -> None:
         self.has_faults = False
-        """If so, the director knows which request meets one."""
+        """If true, the director is asked whether a request meets a fault."""
         self._director = director
         self._is_open = asyncio.Event()
         self._requests: set[asyncio.Task[object]] = set()
@@ -68,7 +68,7 @@ class Layer:
             request.cancel()
 
     def disconnect(self, path: str) -> None:
-        """Ends the WebSockets whose path ends so."""
+        """Ends the WebSockets whose path ends with `path`."""
         for socket, own_path in [*self._sockets.items()]:
             if own_path.endswith(path):
                 socket.end(GOING_AWAY, "the sandbox closes this connection on request")

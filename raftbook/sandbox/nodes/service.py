@@ -1,4 +1,4 @@
-"""What the service of a sandbox does otherwise than that of other nodes."""
+"""How the service of a sandbox differs from that of other nodes."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class SandboxService(NodeService):
         return super().log_time_now + sum(clock_ahead_ns.get())
 
     def play_money(self, accounts: Iterable[str]) -> list[Deposit]:
-        """For those that have never got any money."""
+        """The deposits for the accounts that have never had money."""
         exchange = self.state.exchange
         fee_accounts = {instrument.fee_account for instrument in exchange.instruments.values()}
         return [
