@@ -31,6 +31,8 @@ def from_cbor(_context: Any, response: Any) -> Any:
 def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
     """What JSON Schema cannot say: which parameters go without each other, and how numbers are written."""
     case.body = as_written(case.body)
+    if case.path == "/v1/ledger":  # Only a key for one account can leave it out.
+        case.query = {"account": "alice", **(case.query or {})}
     query = case.query
     if not query:
         return
