@@ -22,6 +22,10 @@ def __getattr__(name: str) -> object:
         from raftbook.memory.exchange import in_memory  # noqa: PLC0415 (see above)
 
         return in_memory
+    if name == "sandbox":
+        from importlib import import_module  # noqa: PLC0415 (see above)
+
+        return import_module("raftbook.sandbox")
     if name in __all__:
         from raftbook import client  # noqa: PLC0415 (see above)
 

@@ -83,7 +83,7 @@ class MemoryExchange(SyncClient):
             number = Decimal(str(plain(price)))
         except InvalidOperation:
             raise ValueError(f"price: expected a number such as 54000; got {shortened(price)}") from None
-        self._runner.call(partial(self._market.set_price, texts(symbol=symbol)["symbol"], number))
+        self._runner.call(partial(self._market.set_price, texts(symbol=symbol)["symbol"].replace("/", ""), number))
 
     def pipeline(
         self,

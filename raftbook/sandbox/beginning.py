@@ -10,7 +10,7 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Final
 
-from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.errors import ConfigError
 from raftbook.file_names import HISTORY_PATH
 from raftbook.history.selection import items_of
@@ -36,11 +36,13 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     """Makes a folder for each node in `folder`. Raises ConfigError if the exchange refuses a market."""
     config, now = plan.config, time.time_ns()
     state = StateMachine()
-    # Nobody asks for the orders of the past, and each reset would have to load them.
-    exchange = state.exchange = Exchange(closed_orders_kept=1)
+    exchange = state.exchange
     founding = [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in config.nodes), *config.founding_commands]
     results = [_accepted(_apply(state, earliest(now), founding))]
     results.append(_accepted(_apply(state, earliest(now), Traders(plan.values, plan.seed).opening(exchange))))
+    # Nobody asks for the orders of the past, and each reset would have to load them. The same limit holds for the
+    # references of transfers, so it leaves room for these.
+    exchange.registry.closed.kept = len(exchange.funds.queue) // KEPT_IN_ALL + 1 + len(plan.pairs)
     histories = [config.node_folder(node.id, folder) / HISTORY_PATH for node in config.nodes]
     for history in histories:
         history.parent.mkdir(parents=True)

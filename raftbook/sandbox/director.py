@@ -174,8 +174,11 @@ class Director:
         index = await self._nodes.call_one("move", symbol, price)
         self._playbacks.pop(symbol, None)
         for other, wanted in self._prices.move(symbol, price).items():
-            with contextlib.suppress(ProblemError):  # It is halted, for example.
+            try:
                 index = await self._nodes.call_one("move", other, wanted)
+            except ProblemError as problem:
+                if problem.code != "not_trading":
+                    raise
         await self._nodes.call_all("catch_up", index)
         self._steps_at = time.monotonic() + _STEP_S
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 import secrets
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,7 +19,7 @@ from raftbook.config.cluster import (
     LimitsConfig,
     NodeConfig,
 )
-from raftbook.config.cluster_file import load_config
+from raftbook.config.cluster_file import parse_config, read_named, shipped_configs
 from raftbook.errors import AddressInUseError, ConfigError, InvalidCommandError
 from raftbook.price_files import Recording, assets_of, read_recording
 from raftbook.sandbox.market.exchange_info import check_symbols, read_exchange_info
@@ -45,6 +46,10 @@ _LEAST_TICKS: Final = 10
 _RESERVE_BYTES: Final = 1 << 20
 """The disk reserve of a node. It is small, since each reset allocates it again."""
 _HOST: Final = "127.0.0.1"
+_STAND_INS: Final = {
+    "cluster": '\n[cluster]\nname = "sandbox"\n',
+    "nodes": f'\n[[nodes]]\nid = "n1"\npeer_address = "{_HOST}:7101"\napi_address = "{_HOST}:8101"\n',
+}
 
 
 class Plan(NamedTuple):
@@ -64,10 +69,10 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     """The sandbox keeps its files in `folder`. `markets` replace the usual ones. Raises a RaftbookError."""
     _check(options)
     addresses = _nodes(options)
-    wanted = [*dict.fromkeys(symbol.strip() for symbol in options.symbols)]
+    wanted = [*dict.fromkeys(symbol.strip().replace("/", "") for symbol in options.symbols)]
     limits = LimitsConfig()
     if options.config is not None:
-        given = load_config(options.config, {})
+        given = _read_config(options.config)
         markets, limits = Markets(given.assets, given.instruments, given.deposits), given.limits
     if limits.storage_reserve_bytes == LimitsConfig().storage_reserve_bytes:
         limits = replace(limits, storage_reserve_bytes=_RESERVE_BYTES)
@@ -100,6 +105,15 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     prices = {symbol: values[pair.base] / values[pair.quote] for symbol, pair in pairs.items()} | first_prices
     seed = secrets.randbelow(1_000_000) if options.seed is None else options.seed
     return Plan(config, pairs, values, prices, recordings, seed, options.still, options.speed)
+
+
+def _read_config(name: str) -> Config:
+    """A sandbox has its own cluster and nodes, so the file needs none."""
+    text, folder = read_named(name, shipped_configs(), kind="configuration")
+    for table, stand_in in _STAND_INS.items():
+        if re.search(rf"^\s*(\[+\s*{table}\s*\]|{table}\s*[=.])", text, re.MULTILINE) is None:
+            text += stand_in
+    return parse_config(text, file=name, environ={}, folder=folder)
 
 
 def _check(options: Options) -> None:

@@ -4,11 +4,17 @@ import json
 import socket
 import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 
 from raftbook.errors import RaftbookError
+from raftbook.member.storage_folder import StorageFolder
+from raftbook.sandbox.beginning import write_beginning
 from raftbook.sandbox.faults import Fault, Faults, Visitor
+from raftbook.sandbox.market import past, traders
+from raftbook.sandbox.market.markets import Pair, values_of
+from raftbook.sandbox.market.prices import Prices
 from raftbook.sandbox.options import Options
 from raftbook.sandbox.plan import plan_of
 from raftbook.vocabulary.types import Number
@@ -56,6 +62,29 @@ def test_a_sandbox_takes_only_the_markets_of_a_configuration(plan):
     assert config.limits.storage_reserve_bytes == 1 << 20
 
 
+def test_a_configuration_needs_only_its_markets(plan, tmp_path):
+    (tmp_path / "own.toml").write_text(
+        'assets = [{ asset = "MWH", decimals = 1 }, { asset = "EUR", decimals = 4 }]\n'
+        '[[instruments]]\nsymbol = "POWER"\nbase_asset = "MWH"\nquote_asset = "EUR"\nprice_decimals = 2'
+    )
+    assert plan(config="own.toml").prices == {"POWER": pytest.approx(100)}
+
+
+def test_a_sandbox_with_many_assets_gets_its_beginning(plan, tmp_path, monkeypatch):
+    monkeypatch.setattr(past, "_CANDLES", ((60, 1),))
+    monkeypatch.setattr(traders, "_LEVELS", 1)
+    write_beginning(plan(exchange_info="all.json", symbols=tuple(f"C{n}/USDT" for n in range(50))), tmp_path / "first")
+    with closing(StorageFolder.open(tmp_path / "first" / "n1", "sandbox", "n1", "os")) as folder:
+        assert all(book.last_price for book in folder.state.exchange.books.values())
+
+
+def test_the_price_of_a_dollar_moves_no_other_price_in_dollars():
+    pairs = {"SHIBUSDT": Pair("SHIB", "USDT", 1e-8), "USDTTRY": Pair("USDT", "TRY", 0.01)}
+    prices = Prices(pairs, values_of(pairs, {}), 1)
+    assert prices.move("USDTTRY", 41.5) == {}
+    assert prices.of("USDTTRY") == pytest.approx(41.5)
+
+
 @pytest.mark.parametrize(
     ("options", "told"),
     [
@@ -94,7 +123,8 @@ def test_a_lost_answer_waits_for_a_request_that_changes_something_and_an_outage_
 
 
 def test_the_plugin_imports_nothing_of_weight():
-    program = "import sys, pytest; known = {*sys.modules}; import raftbook.sandbox.pytest_plugin; "
+    program = "import sys, pytest; known = {*sys.modules}; import raftbook; raftbook.sandbox; "
+    program += "import raftbook.sandbox.pytest_plugin; "
     program += "print(*sorted({*sys.modules} - known))"
     imported = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
     assert imported.split() == ["raftbook", "raftbook.errors", "raftbook.sandbox", "raftbook.sandbox.pytest_plugin"]

@@ -25,11 +25,8 @@ _USUAL_DECIMALS: Final = 8
 _USUAL_TICKS: Final = 10_000
 """The first price, in ticks, of an asset that `_KNOWN` lacks."""
 
-CURRENCIES: Final[Values] = {
-    **dict.fromkeys(("USD", "USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI"), 1.0),
-    "EUR": 1.1,
-    "GBP": 1.3,
-}
+_DOLLARS: Final[Values] = dict.fromkeys(("USD", "USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI"), 1.0)
+CURRENCIES: Final[Values] = {**_DOLLARS, "EUR": 1.1, "GBP": 1.3, "BRL": 0.2, "TRY": 0.025, "JPY": 0.00625}
 """Their values never wander."""
 _KNOWN: Final[Values] = {**CURRENCIES, "BTC": 60_000.0, "ETH": 3_000.0, "BNB": 600.0, "SOL": 150.0, "SHIB": 0.00002}
 
@@ -133,11 +130,14 @@ def values_of(pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> dict[st
 
 
 def fit_values(values: dict[str, float], pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> None:
-    """Changes the values so that these symbols have these prices. The base asset gives way, unless it has already."""
+    """Changes the values so that these symbols have these prices.
+
+    The base asset gives way, unless it has already, or is a dollar with a price in something else.
+    """
     fitted: set[str] = set()
     for symbol in sorted(prices, key=lambda symbol: pairs[symbol].quote not in CURRENCIES):
         base, quote, _ = pairs[symbol]
-        if base not in fitted:
+        if base not in fitted and (base not in _DOLLARS or quote in _DOLLARS):
             values[base] = values[quote] * prices[symbol]
         elif quote not in fitted:
             values[quote] = values[base] / prices[symbol]
@@ -176,7 +176,7 @@ def deposits_for(
     deposits = []
     for asset, value in values.items():
         decimals = assets[asset].decimals
-        amount = Decimal(dollars if asset in CURRENCIES else f"{dollars / value:.2g}")
+        amount = Decimal(dollars if asset in _DOLLARS else f"{dollars / value:.2g}")
         units = max(1, min(int(amount * 10**decimals), MAX_INTEGER // 8))
         deposits.append(Deposit(account, asset, Number(units, decimals).in_lowest_terms(), f"play-money-{asset}"))
     return deposits
