@@ -42,7 +42,7 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     results.append(_accepted(_apply(state, earliest(now), Traders(plan.values, plan.seed).opening(exchange))))
     # Nobody asks for the orders of the past, and each reset would have to load them. The same limit holds for the
     # references of transfers, so it leaves room for these.
-    exchange.registry.closed.kept = len(exchange.funds.queue) // KEPT_IN_ALL + 1 + len(plan.pairs)
+    exchange.registry.closed.kept = len(exchange.funds.queue or ()) // KEPT_IN_ALL + 1 + len(plan.pairs)
     histories = [config.node_folder(node.id, folder) / HISTORY_PATH for node in config.nodes]
     for history in histories:
         history.parent.mkdir(parents=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING
 
@@ -11,6 +12,12 @@ from raftbook.errors import RaftbookError
 
 if TYPE_CHECKING:
     from raftbook.sandbox.handle import Sandbox
+
+
+# pytest rewrites the assertions in all packages that come with a plugin. It would compile most of raftbook again, and
+# that code is slower. There is no public way to decline this.
+for _finder in sys.meta_path:
+    getattr(_finder, "_must_rewrite", set()).difference_update(("raftbook", "raftbook_bench", "cli"))
 
 
 @pytest.fixture(scope="session")

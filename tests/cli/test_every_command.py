@@ -76,6 +76,7 @@ ALONE = {
 ELSEWHERE = {
     "simulate": "tests/cli/test_simulate.py, whose runs take a while",
     "demo": "tests/cli/test_demo.py, with nodes of its own",
+    "sandbox": "tests/sandbox/running, with nodes of its own",
     "bench": "tests/cli/test_bench.py, with nodes of its own",
     "account revoke": "tests/cli/test_account.py, which knows the id of a key",
     "backup": "tests/cli/test_backup.py, with a folder to copy",

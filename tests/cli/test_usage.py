@@ -79,7 +79,7 @@ class TestHelp:
         assert (result.exit_code, result.stdout) == (0, f"raftbook {__version__}\n")
 
     @pytest.mark.parametrize(
-        ("words", "next_step"), [((), "raftbook demo"), (("node",), "rebuild")], ids=["root", "group"]
+        ("words", "next_step"), [((), "raftbook sandbox"), (("node",), "rebuild")], ids=["root", "group"]
     )
     def test_without_a_command_is_shown_as_it_is(self, words, next_step):
         result = run(*words)

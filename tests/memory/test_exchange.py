@@ -77,6 +77,7 @@ async def test_a_strategy_gets_the_answers_of_a_node_also_while_a_loop_runs(exch
 
 
 def test_two_exchanges_share_nothing_and_run_alike_without_process_socket_thread_or_file(monkeypatch, tmp_path):
+    raftbook.in_memory().close()  # Its imports may need these.
     for owner, name in ((socket, "socket"), (subprocess, "Popen"), (os, "fork"), (threading, "Thread"), (os, "mkdir")):
         monkeypatch.setattr(owner, name, None)
     monkeypatch.chdir(tmp_path)

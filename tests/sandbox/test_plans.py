@@ -128,3 +128,7 @@ def test_the_plugin_imports_nothing_of_weight():
     program += "print(*sorted({*sys.modules} - known))"
     imported = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
     assert imported.split() == ["raftbook", "raftbook.errors", "raftbook.sandbox", "raftbook.sandbox.pytest_plugin"]
+
+
+def test_pytest_does_not_rewrite_raftbook_for_the_sake_of_the_plugin():
+    assert "@pytest_ar" not in vars(traders)
