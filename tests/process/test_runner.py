@@ -31,7 +31,7 @@ def halted(monkeypatch: pytest.MonkeyPatch) -> list[BaseException]:
 
 async def test_an_exception_in_a_callback_halts_the_node(halted):
     loop = asyncio.get_running_loop()
-    loop.set_exception_handler(runner._halt_on_unhandled)
+    loop.set_exception_handler(runner.halt_on_unhandled)
     for error in (ZeroDivisionError(), AssertionError(), StorageError("disk"), OSError(errno.EIO, "disk")):
 
         def fail(error: BaseException = error) -> None:
@@ -44,7 +44,7 @@ async def test_an_exception_in_a_callback_halts_the_node(halted):
 
 async def test_a_listener_that_is_out_of_descriptors_does_not(halted):
     context = {"message": "socket.accept() out of system resource", "exception": OSError(errno.EMFILE, ""), "socket": 1}
-    runner._halt_on_unhandled(asyncio.get_running_loop(), context)
+    runner.halt_on_unhandled(asyncio.get_running_loop(), context)
     assert halted == []
 
 

@@ -148,5 +148,5 @@ def test_a_fast_playback_keeps_the_extremes_in_their_order():
     assert playback.advance(1) == [5, 6]
     played = playback.advance(100)
     assert (played[:2], played[-1]) == ([9, 1], 4)
-    assert len(played) <= 8
+    assert len(played) <= 16
     assert playback.advance(100) == []

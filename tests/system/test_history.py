@@ -50,14 +50,14 @@ async def command(cluster, node_id, *arguments):
 
 
 async def trade_beyond_a_snapshot(cluster):
-    async with Clients(cluster) as clients, clients.trading():
-        for _ in range(3):
-            await clients.progress()
-
     def have_snapshots(statuses):
         return all(status is not None and status["base_index"] > 0 for status in statuses.values()) or None
 
-    await cluster.wait_until(have_snapshots, deadline_s=DEADLINE_S, awaited="snapshots")
+    async with Clients(cluster) as clients, clients.trading():
+        for _ in range(3):
+            await clients.progress()
+        # A busy machine puts these orders into few entries, so they go on until there are enough.
+        await cluster.wait_until(have_snapshots, deadline_s=DEADLINE_S, awaited="snapshots")
 
 
 async def test_a_node_that_has_gone_on_without_its_history_gets_it_when_the_others_are_back(make_cluster):

@@ -24,7 +24,7 @@ _PHASE_S: Final = 600.0
 _WILDNESS: Final = 0.5
 _WIDEST_MOVE: Final = 1_000
 """A user can move a price to so many times the first one, or that part of it."""
-_MOST_POINTS: Final = 8
+_MOST_POINTS: Final = 16
 """If more recorded prices are due at once, only the lowest, the highest and the last are traded."""
 
 

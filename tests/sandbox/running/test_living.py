@@ -33,7 +33,9 @@ def refuses(url):
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGKILL])
 def test_the_command_trades_by_itself_and_its_nodes_end_with_it(tmp_path, program_at, ending):
-    command = [sys.executable, "-m", "cli", "sandbox", "--port", "0", "--seed", "7", "--symbols", "BTCUSDT"]
+    # Whoever starts the tests in the background has SIGINT ignored, and the command would ignore it as well.
+    command = ["env", "--default-signal=INT", sys.executable, "-m", "cli", "sandbox", "--port", "0"]
+    command += ["--seed", "7", "--symbols", "BTCUSDT"]
     environment = {**os.environ, "TMPDIR": str(tmp_path)}
     with subprocess.Popen([*command, "-o", "json"], stdout=subprocess.PIPE, env=environment) as process:
         try:
