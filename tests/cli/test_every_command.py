@@ -124,6 +124,7 @@ def printed_json(words, arguments, **variables):
     return [json.loads(line) for line in lines]
 
 
+@pytest.mark.system
 def test_prints_json_at_a_node(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "lines").write_text(LINE)

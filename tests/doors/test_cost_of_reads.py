@@ -197,6 +197,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
 
 
 @pytest.mark.interpreted
+@pytest.mark.campaign
 async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer():
     small, large = await work_of_reads(SIZE), await work_of_reads(10 * SIZE)
     faster_than_the_market, without_the_answer = set(), set()

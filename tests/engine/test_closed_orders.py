@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import tracemalloc
 
+import pytest
+
 from raftbook.engine import Entry, Exchange, RaiseLevel, ReplaceOrder, Run, Side, TimeInForce
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.engine.state.registry import IDLE_ACCOUNTS
@@ -82,6 +84,7 @@ def test_an_account_that_has_nothing_left_takes_no_memory():
     assert len(registry.accounts) <= IDLE_ACCOUNTS
 
 
+@pytest.mark.campaign
 def test_a_closed_order_and_its_account_take_less_memory_than_an_open_one():
     exchange = Exchange(feature_level=2)
     exchange.apply(1, Entry(0, (Run("n1.1", 1, (ACME,)),)))

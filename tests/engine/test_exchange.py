@@ -133,6 +133,7 @@ class TestMemory:
         assert exchange.order_by_client_id("bob", "kept") is not None
         assert len(exchange.orders(open_only=False)) == CLOSED_ORDERS_KEPT + 1
 
+    @pytest.mark.campaign
     def test_as_many_refused_orders_are_remembered_per_account(self):
         exchange = exchange_with()
 

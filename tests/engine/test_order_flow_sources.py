@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from itertools import islice
 
+import pytest
+
 from raftbook.engine import (
     CancelOrder,
     Entry,
@@ -28,6 +30,7 @@ class TestGeneratedFlow:
         assert first == again
         assert first != other
 
+    @pytest.mark.campaign
     def test_its_shape(self):
         symbols, accounts = ("ACME", "BTC"), ("alice", "bob", "carol")
         flow = OrderFlow(5, symbols, accounts, client_order_id_prefix="x-")

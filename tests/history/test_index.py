@@ -191,6 +191,7 @@ EVERYTHING = [
     asked=st.lists(finds(), min_size=6, max_size=6),
     order_ids=st.lists(_ORDER_IDS, min_size=10, max_size=10),
 )
+@pytest.mark.campaign
 def test_whatever_happens_to_a_file_it_answers_as_the_oracle(earlier, steps, asked, order_ids):
     played = market()
     with tempfile.TemporaryDirectory() as folder:
@@ -304,6 +305,7 @@ def test_candles_of_an_earlier_release_have_true_details_or_none_until_they_are_
             assert answered(store, question) == answered(new, question)
 
 
+@pytest.mark.campaign
 def test_a_conversion_that_is_killed_at_any_statement_loses_nothing(earlier_file, tmp_path, monkeypatch):
     """A kill leaves the files as they are at that moment. The cache is so small that transactions spill into them."""
     left: dict[tuple[bytes, ...], None] = {}
@@ -448,6 +450,7 @@ def work_of(store: Store, question, monkeypatch) -> tuple[int, int]:
     return len(blocks), len(instructions)
 
 
+@pytest.mark.campaign
 def test_no_question_takes_more_work_in_a_long_history(tmp_path, monkeypatch):
     """It is 27 times as long, so its tree has twice as many levels. Only those may cost something."""
     few, many = 8 * 27 + 3, 8 * 27 * 27 + 3

@@ -92,6 +92,7 @@ def test_an_accepted_order_that_no_log_holds(run):
     assert "('alice', 'a9', None)" in run.problems()
 
 
+@pytest.mark.campaign
 def test_an_order_that_was_entered_twice():
     """The engine forgets an account's oldest closed orders, so there is a way to do it."""
     others = (order(f"b{number}", time_in_force=TimeInForce.IOC) for number in range(CLOSED_ORDERS_KEPT + 1))

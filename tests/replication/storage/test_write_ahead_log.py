@@ -273,6 +273,7 @@ def small_log(segment_size_bytes: int = 500) -> tuple[SimulatedDisk, RecoveredLo
     return disk, RecoveredLog(2, "n3", True, 0, 0, entries(*range(1, 9)) + entries(9, 10, term=2))
 
 
+@pytest.mark.campaign
 def test_every_single_flipped_bit_is_found_or_touches_only_the_last_mark():
     disk, whole = small_log()
     names = log_names(disk)

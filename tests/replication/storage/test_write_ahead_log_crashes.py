@@ -215,6 +215,7 @@ LogMachine.TestCase.settings = settings(max_examples=tries(60), stateful_step_co
 test_log_against_the_list_of_its_states = LogMachine.TestCase
 
 
+@pytest.mark.campaign
 def test_power_fails_after_every_single_operation():  # noqa: PLR0915 - one story, told in one place.
     """A fixed story with batches, zeros, rolls, compaction, reset and rewrite; every place, many seeds each."""
 
