@@ -19,6 +19,7 @@ from raftbook.vocabulary import MAX_COMMAND_BYTES, decode_command, encode_comman
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import NO_QUANTITY
 from raftbook.vocabulary.types import MAX_INTEGER
+from tests.engine.against_naive_book import live
 from tests.engine.exchanges import listed_exchange
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.script_commands import parse_command
@@ -216,3 +217,9 @@ def test_nothing_that_the_exchange_drops_is_part_of_a_cycle():
     finally:
         gc.enable()
         gc.unfreeze()
+
+
+@pytest.mark.campaign
+def test_an_exit_is_checked_for_its_quantity_before_the_price_of_its_stop():
+    """This life has an exit that fails both checks."""
+    assert live(1170, lists=True, entries_per_check=100).reached["list_rejected: quantity_too_small"] > 0

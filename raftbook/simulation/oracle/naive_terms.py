@@ -84,8 +84,6 @@ def judge_new_order(
     _set_terms(order, command, book.instrument)
     if pegged:
         order.price = (min if order.buys else max)(pegged if order.price is None else [*pegged, order.price])
-    if costs_what_it_finds and is_stop:
-        order.price = _price_of_stop(book, order)
     if (amount := command.spend or command.proceeds) is not None:
         order.costs = money.units(book.instrument.quote_asset or "", amount)
         _set_quantity_for(records, order, order.costs)
@@ -95,6 +93,8 @@ def judge_new_order(
         entry = earlier[0]
         order.quantity = money.quantity_brought(entry) if entry.buys and book.instrument.fee_asset else entry.quantity
         refuse_unless(order.quantity > 0, Reason.QUANTITY_TOO_SMALL)
+    if costs_what_it_finds and is_stop:
+        order.price = _price_of_stop(book, order)
     refuse_unless(order.display_quantity is None or order.display_quantity < order.quantity, Reason.INVALID_ORDER)
     _refuse_bad_terms(records, order, None, earlier)
     if command.if_reached is IfReached.REFUSE:
