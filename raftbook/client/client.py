@@ -188,7 +188,7 @@ class RaftbookClient:
 
         `fields` are the other fields of a new order, such as `client_order_id`, `time_in_force`, `post_only`,
         `expire_time` or `spend`. With a `stop_price` or a `trailing_percent` it is a stop, and with a `peg` a limit
-        order. A field that is None is not given. Raises the errors of `submit_many`.
+        order. None counts as a missing field. Raises the errors of `submit_many`.
         """
         order = new_order("buy", symbol, {"quantity": quantity, "price": price, "account": account, **fields})
         return await self.submit(order, wait_s=wait_s)

@@ -43,7 +43,7 @@ class HttpExchange:
         self.authenticator = authenticator
         self.clock = authenticator.clock
         self.new_id: Callable[[], str] = random_id
-        """Makes the id of a new order or list that has none."""
+        """Makes an id for a new order or list, if the caller gave no id."""
         self.tls = tls
         self.is_closed = False
         self.streams: set[_Stream] = set()
