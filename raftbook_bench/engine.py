@@ -34,7 +34,8 @@ from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
 from raftbook.trial.local_cluster import PROJECT_FOLDER
 from raftbook.trial.recorded_flow import read_commands
-from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary import RawRun, encode_entry
+from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook_bench.kit.measurement import (
     BATCH,
     SEED,
@@ -79,7 +80,7 @@ class Entries:
 def entry_bytes(entry: Entry) -> bytes:
     """As in the log of a node."""
     runs = [
-        RawRun(run.origin, run.first_sequence, tuple(map(encode_command, run.commands)))
+        RawRun(run.origin, run.first_sequence, tuple(map(encode_logged, run.commands)))
         for run in entry.runs
         if run.commands
     ]

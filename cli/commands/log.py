@@ -261,13 +261,13 @@ def entry_line(entry: LogEntry) -> str:
 
 
 def _what(decoded: DecodedEntry) -> str:
-    from raftbook.json_format import command_to_json
+    from raftbook.offline.views import logged_to_json
 
     if not decoded.command_count:
         return ", ".join(decoded.voters)
     commands = [command for run in decoded.runs for command in run.commands]
     samples = {type(command): command for command in commands}
-    names = {kind: str(command_to_json(command).get("op", "malformed")) for kind, command in samples.items()}
+    names = {kind: str(logged_to_json(command).get("op", "malformed")) for kind, command in samples.items()}
     operations = Counter(names[type(command)] for command in commands)
     runs = [(run.origin, run.first_sequence, run.first_sequence + len(run.commands) - 1) for run in decoded.runs]
     origins = [f"{origin}/{first}" + (f"-{last}" if last > first else "") for origin, first, last in runs]

@@ -118,6 +118,8 @@ def event_line(event: Json) -> str:
         )
     if event.get("imbalance_quantity") is not None:
         return f"{place}{kind} {event['symbol']} {auction_words(event)}"
+    if event.get("session_id") is not None:
+        return f"{place}{kind} {_session_words(event)}"
     if event.get("event") == "asset_added":
         total = f"all accounts together can have {_largest_total(event)}"
         return f"{place}{kind} {event['asset']} with {event['decimals']} decimals; {total}"
@@ -142,6 +144,17 @@ def event_line(event: Json) -> str:
     duplicate = "refused before" if refused else "it counts once" if moved else "this is how it stands now"
     told["duplicate"] = duplicate if told["duplicate"] else None
     return place + " ".join([kind, *(_WORDS[name].format(value) for name, value in told.items() if value is not None)])
+
+
+def _session_words(session: Json) -> str:
+    """`1 (trading, alice@desk2), connection 3 at n1.2, next incoming 8, reports from 5`."""
+    name = "@".join(filter(None, (session["account"], session.get("suffix"))))
+    where = f"connection {session['connection']} at {session.get('connected_at')}"
+    return (
+        f"{session['session_id']} ({session['session_type']}, {name}), "
+        f"{where if 'connected_at' in session else 'not connected'}, next incoming {session['next_incoming']}, "
+        f"{'reports' if session.get('sends_reports') else 'own messages'} from {session['mark_number']}"
+    )
 
 
 def _party(trade: Json, side: str) -> str:

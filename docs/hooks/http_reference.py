@@ -57,8 +57,8 @@ def render_refusals() -> str:
     """The reasons for refusing a command, then the reasons in other events."""
     ends = [reason.value for reason in Reason if reason.value not in REFUSALS]
     return (
-        f"{_listed(REFUSALS)}.\n\nOther events also have a `reason`. It says why an order was canceled or restated, or "
-        f"why the trading status changed: {_listed(ends)}."
+        f"{_listed(REFUSALS)}.\n\nOther events also have a `reason`. It says why an order was canceled or restated, "
+        f"why the trading status changed, or why a step of a FIX session was refused: {_listed(ends)}."
     )
 
 

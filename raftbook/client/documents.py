@@ -134,6 +134,9 @@ EventName: TypeAlias = Literal[
     "account_rejected",
     "order_activated",
     "list_rejected",
+    "session_changed",
+    "session_forgotten",
+    "session_rejected",
 ]
 
 
@@ -683,3 +686,18 @@ class Event(TypedDict, total=False):
     credit_limit: str
     timeout_s: int
     orders: list[RefusedListOrder]
+    session_id: int
+    suffix: str
+    session_type: str
+    connection: int
+    connected_at: str
+    ticket: int
+    cancel_on_disconnect: bool
+    ended_orderly: bool
+    next_incoming: int
+    mark_number: int
+    mark_report: int
+    sends_reports: bool
+    report_count: int
+    open_orders: int
+    idle_since: int

@@ -16,8 +16,15 @@ Each file imports only files that stand below it:
     funds.py                    commands about assets, transfers and credit
     api_keys.py                 commands about API keys
     nodes.py                    which nodes belong to the cluster, and which of them should vote
+    session_commands.py         commands of FIX sessions: connections, marks, and requests about orders
     list_commands.py            `new_list`: two or three orders that are accepted together, or not at all
     order_commands.py           commands about orders: recognizes repeated ones, checks them, carries them out
+
+    sessions/invariants.py      what always holds of sessions
+    sessions/rows.py            sessions in a snapshot
+    sessions/table.py           all sessions, and which of them gets which report; doors read it
+    sessions/session.py         one session: its connection, and the names of its orders
+    sessions/outbox.py          its latest reports, and the outgoing numbers that they had
 
     trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
     trading/auction.py          the one price for a whole gathered book, and the trades at it
@@ -105,6 +112,8 @@ from raftbook.vocabulary.events import (
     OrderEvent,
     OrderState,
     Rejection,
+    SessionEvent,
+    SessionRejection,
     Ticked,
     Trade,
     TransferEvent,
@@ -191,6 +200,8 @@ __all__ = [
     "Role",
     "Run",
     "SelfTradePrevention",
+    "SessionEvent",
+    "SessionRejection",
     "SetAccountStatus",
     "SetCredit",
     "SetFees",

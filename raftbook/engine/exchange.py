@@ -27,6 +27,9 @@ from raftbook.engine.list_commands import judge_list, new_list, requests_of
 from raftbook.engine.nodes import add_node, promote_node, remove_node
 from raftbook.engine.order_commands import cancel_all, cancel_order, end_orders, judge_order, new_order, replace_order
 from raftbook.engine.plain_calls import Name, instrument_command, integer, set_cancel, set_new_order, set_replace
+from raftbook.engine.session_commands import execute_for_session, forget_idle_sessions
+from raftbook.engine.sessions.invariants import check_sessions
+from raftbook.engine.sessions.table import Sessions
 from raftbook.engine.snapshot import restore_into, take_snapshot
 from raftbook.engine.state.amounts import Refusal
 from raftbook.engine.state.order import Order, Terms
@@ -50,9 +53,16 @@ from raftbook.vocabulary.codes import (
     TRANSFER_REJECTED,
     UNTRIGGERED,
 )
-from raftbook.vocabulary.command_bytes import fault_of_form, field_count
+from raftbook.vocabulary.command_bytes import (
+    decode_of_session,
+    encode_logged,
+    fault_of_form,
+    field_count,
+    is_of_session,
+)
 from raftbook.vocabulary.commands import (
     REFUSALS,
+    UNKNOWN_TYPE,
     AddAsset,
     AddInstrument,
     AddNode,
@@ -61,6 +71,7 @@ from raftbook.vocabulary.commands import (
     Command,
     CreateKey,
     Deposit,
+    LoggedCommand,
     Malformed,
     NewList,
     NewOrder,
@@ -68,6 +79,7 @@ from raftbook.vocabulary.commands import (
     RaiseLevel,
     RemoveNode,
     RevokeKey,
+    SessionCommand,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -88,6 +100,7 @@ from raftbook.vocabulary.types import (
     MOST_KEYS,
     NEWEST_LEVEL,
     NO_ORIGIN,
+    SESSIONS_LEVEL,
     OrderStatus,
     Reason,
     Side,
@@ -165,16 +178,17 @@ class Exchange(State):
     `closed_orders_kept` bounds what is remembered of closed and refused orders (closed_orders.py), `most_keys` the API
     keys. Both are part of the state: they must be the same on every node, and only tests set them.
 
-    `feature_level` is the level to begin with. The log can raise it.
+    `feature_level` is the level to begin with. The log can raise it. `sessions` are those of FIX.
     """
 
-    __slots__ = ()
+    __slots__ = ("sessions",)
 
     def __init__(
         self, *, closed_orders_kept: int = CLOSED_ORDERS_KEPT, most_keys: int = MOST_KEYS, feature_level: int = 1
     ) -> None:
         assert 1 <= feature_level <= NEWEST_LEVEL, f"this release knows the feature levels 1 to {NEWEST_LEVEL}"
         super().__init__(closed_orders_kept, most_keys, feature_level)
+        self.sessions = Sessions()
 
     # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. An argument
     # that no node would take raises TypeError or ValueError, and nothing changes. A refusal is an outcome.
@@ -288,7 +302,7 @@ class Exchange(State):
             first_new = executed + 1 - run.first_sequence
             if 0 <= first_new < len(run.commands):
                 for command in run.commands[first_new:]:
-                    self.journal.end_command(self._execute_object(command))
+                    self.journal.end_command(self._execute_logged(command))
                 self._end_run(run.origin, executed, len(run.commands) - first_new)
         return self._conclude()
 
@@ -339,6 +353,7 @@ class Exchange(State):
             return False
         end_orders(self, self.registry.expiries.due(journal.time), EXPIRED, Reason.EXPIRED)
         cancel_due_accounts(self)
+        forget_idle_sessions(self, self.sessions)
         return True
 
     def _end_run(self, origin: str, executed_before: i64, count: i64) -> None:
@@ -394,6 +409,20 @@ class Exchange(State):
             else:
                 journal.end_command(self._execute(number))
 
+    def _execute_logged(self, command: LoggedCommand) -> Order | bytes | None:
+        if not isinstance(command, SessionCommand):
+            return self._execute_object(command)
+        if self.feature_level < SESSIONS_LEVEL:
+            return self._execute_object(UNKNOWN_TYPE)
+        return self._execute_for_session(encode_logged(command))
+
+    def _execute_for_session(self, raw: bytes) -> Order | bytes | None:
+        command = decode_of_session(raw)
+        if isinstance(command, Malformed):
+            self._execute_malformed(command)
+            return None
+        return execute_for_session(self, self.sessions, command)
+
     def _execute_object(self, command: Command) -> Order | bytes | None:
         command = fault_of_form(type(command), field_count(command), self.feature_level) or converted(command)
         if isinstance(command, Malformed):
@@ -410,6 +439,8 @@ class Exchange(State):
             return cancel_order(self, request)
         if number == REPLACE_ORDER:
             return replace_order(self, request)
+        if self.feature_level >= SESSIONS_LEVEL and is_of_session(request.raw, request.begin, request.end):
+            return self._execute_for_session(request.raw[request.begin : request.end])
         command = request.command()
         if isinstance(command, Malformed):
             self._execute_malformed(command)
@@ -443,15 +474,15 @@ class Exchange(State):
 
     @property
     def next_expiry(self) -> int | None:
-        """When the next order expires, or the next `cancel_after` is due (ns), None without any. O(1).
+        """When next an order expires, a `cancel_after` is due or a session is forgotten (ns); None without any. O(1).
 
         No entry needs to be logged before.
         """
         next_expiry = self.registry.expiries.next_time
-        if not self.cancel_times:
+        if not self.cancel_times and self.sessions.forget_at is None:
             return next_expiry
-        cancel_at = self.cancel_times[0][0]
-        return cancel_at if next_expiry is None else min(next_expiry, cancel_at)
+        cancel_at = self.cancel_times[0][0] if self.cancel_times else None
+        return min([time for time in (next_expiry, cancel_at, self.sessions.forget_at) if time is not None])
 
     @property
     def statuses(self) -> dict[str, TradingStatus]:
@@ -557,10 +588,11 @@ class Exchange(State):
     def check(self) -> None:
         """Hold the state against every invariant; the AssertionError names the broken one. O(state)."""
         check_state(self)
+        check_sessions(self, self.sessions)
 
     def to_snapshot(self) -> list[PlainValue]:
         """The whole state as lists of plain values: equal states give equal lists. O(state)."""
-        return take_snapshot(self)
+        return take_snapshot(self, self.sessions)
 
     @classmethod
     def from_snapshot(cls, data: object, *, use_up: bool = False) -> Exchange:
@@ -569,7 +601,7 @@ class Exchange(State):
         With `use_up`, the lists of orders in `data` are empty afterwards: a large state is not in memory twice.
         """
         exchange = cls()
-        restore_into(exchange, data, use_up=use_up)
+        restore_into(exchange, exchange.sessions, data, use_up=use_up)
         return exchange
 
     # A copy, such as that of `copy.deepcopy`, is made from a snapshot. It has the attributes of a subclass too.
@@ -579,6 +611,6 @@ class Exchange(State):
 
     def __setstate__(self, state: tuple[list[PlainValue], dict[str, object]]) -> None:
         Exchange.__init__(self)
-        restore_into(self, state[0], use_up=False)
+        restore_into(self, self.sessions, state[0], use_up=False)
         for name, value in state[1].items():
             setattr(self, name, value)

@@ -207,12 +207,12 @@ def cancel_order(state: State, request: Request) -> Order | bytes | None:
     """O(1), O(log levels) for the last order at its price."""
     known = request.known_order
     if request.is_late(state.journal.time):
-        return _refuse_change(state, CANCEL_REJECTED, _SUBMISSION_EXPIRED, known)
+        return refuse_change(state, CANCEL_REJECTED, _SUBMISSION_EXPIRED, known)
     if not isinstance(known, Order):
-        return _refuse_change(state, CANCEL_REJECTED, _UNKNOWN_ORDER, known)
+        return refuse_change(state, CANCEL_REJECTED, _UNKNOWN_ORDER, known)
     book = state.books[known.listing.symbol]
     if book.phase == CLOSED:
-        return _refuse_change(state, CANCEL_REJECTED, Reason.INSTRUMENT_CLOSED, known)
+        return refuse_change(state, CANCEL_REJECTED, Reason.INSTRUMENT_CLOSED, known)
     end_order(known, CANCELED, _REQUESTED, book, state.registry, state.journal)
     return known
 
@@ -258,17 +258,17 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
     """
     known = request.known_order
     if request.is_late(state.journal.time):
-        return _refuse_change(state, REPLACE_REJECTED, _SUBMISSION_EXPIRED, known)
+        return refuse_change(state, REPLACE_REJECTED, _SUBMISSION_EXPIRED, known)
     if state.accounts and state.is_blocked(request.account):
-        return _refuse_change(state, REPLACE_REJECTED, Reason.ACCOUNT_BLOCKED, known)
+        return refuse_change(state, REPLACE_REJECTED, Reason.ACCOUNT_BLOCKED, known)
     if not isinstance(known, Order):
-        return _refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known)
+        return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known)
     book = state.books[known.symbol]
     if book.phase not in (TRADING, AUCTION):
-        return _refuse_change(state, REPLACE_REJECTED, _reason_for(book.phase), known)
+        return refuse_change(state, REPLACE_REJECTED, _reason_for(book.phase), known)
     terms = judge_replace(request, known, book, state.journal.time)
     if not isinstance(terms, Terms):
-        return _refuse_change(state, REPLACE_REJECTED, terms.reason, known, terms.detail)
+        return refuse_change(state, REPLACE_REJECTED, terms.reason, known, terms.detail)
     registry, journal = state.registry, state.journal
     if terms.quantity <= known.filled_quantity:
         end_order(known, CANCELED, Reason.REPLACED_TO_ZERO, book, registry, journal)
@@ -298,7 +298,7 @@ def _replace_in_list(state: State, order: Order, order_list: OrderList, book: Or
             refusal = Refusal(refusal.reason, f"the other order of its pair ({name}): {refusal.detail}")
     refusal = refusal or _lack_of_funds(order_list, changes)
     if refusal is not None:
-        _refuse_change(state, REPLACE_REJECTED, refusal.reason, order, refusal.detail)
+        refuse_change(state, REPLACE_REJECTED, refusal.reason, order, refusal.detail)
         return
     moved: list[Order] = []
     for changed, new_terms in changes:
@@ -348,7 +348,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
     return moves
 
 
-def _refuse_change(
+def refuse_change(
     state: State, kind: int, reason: Reason, known: Order | bytes | None, detail: str | None = None
 ) -> Order | bytes | None:
     """Of a cancel or replace; `known` is the order that it names, and stays as it is."""
@@ -361,7 +361,7 @@ def _refuse_change(
         if reason is _UNKNOWN_ORDER:
             at = after_fields(known, at, 1) + _PRICE_AT - _SIDE_AT  # Each word has one byte.
             detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _PRICE_AT)]]
-    elif reason is _UNKNOWN_ORDER:
+    elif reason is _UNKNOWN_ORDER and detail is None:
         detail = "this account has no such order"
     state.journal.refused(kind, state.request, reason, detail, book, known)
     return known

@@ -1,7 +1,7 @@
 """Snapshots: the whole state of an exchange as plain values, and back.
 
-A snapshot is nested lists of integers, strings, booleans and None, so any codec can carry it. It is canonical: equal
-states give equal snapshots. vocabulary/snapshot_rows.py declares its shape.
+A snapshot is nested lists of integers, strings, booleans and None. Only the reports of sessions are bytes. It is
+canonical: equal states give equal snapshots. vocabulary/snapshot_rows.py declares its shape.
 
 The version is the feature level plus 2, so a release refuses what it does not know. At level 1, a snapshot without API
 keys has version 2, which older releases read too. From level 2 on, it has the nodes.
@@ -19,6 +19,8 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 from mypy_extensions import i64
 
 from raftbook.engine.invariants import check_state
+from raftbook.engine.sessions.invariants import check_sessions
+from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
 from raftbook.engine.state.listing import Fees
 from raftbook.engine.state.order import OrderList, OrderRequest, number_in, order_of
 from raftbook.engine.state.refused_orders import first_order
@@ -48,6 +50,7 @@ from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, MOST_KEYS, NEW
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
+    from raftbook.engine.sessions.table import Sessions
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.refused_orders import RefusedOrder
@@ -67,12 +70,12 @@ _VERSION_WITHOUT_KEYS: Final = 2
 _ABOVE_LEVEL: Final = 2
 
 
-def take_snapshot(state: State) -> list[PlainValue]:
+def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     """O(state)."""
     registry, journal, keys = state.registry, state.journal, state.api_keys
     closed = registry.closed
     assert journal.event_count == 0, "a snapshot is taken between two entries"
-    has_nodes = state.feature_level > 1
+    has_nodes, has_sessions = state.feature_level > 1, sessions.last_id > 0
     # If a test has set another bound, the snapshot must have it.
     has_keys = has_nodes or bool(keys.records) or keys.most_keys != MOST_KEYS
     closed_rows: list[PlainValue] = []
@@ -97,8 +100,9 @@ def take_snapshot(state: State) -> list[PlainValue]:
         [_refused_order_to_list(refused) for refused in state.refused_orders],
         plain((keys.most_keys, [*keys.records.values()])) if has_keys else None,
         plain([*state.nodes.values()]) if has_nodes else None,
-        plain(_money_of(state)),
-        plain([*state.old_invitations.items()]) if state.old_invitations else None,
+        plain(_money_of(state, sessions)),
+        plain([*state.old_invitations.items()]) if state.old_invitations or has_sessions else None,
+        [sessions.last_id, rows_of_sessions(sessions)] if has_sessions else None,
     ]
     return write_row(ExchangeRow, values)
 
@@ -137,7 +141,7 @@ def _refused_order_to_list(refused: RefusedOrder) -> list[PlainValue]:
     return write_row(RefusedOrderRow, plain(row))
 
 
-def _money_of(state: State) -> list[object] | None:
+def _money_of(state: State, sessions: Sessions) -> list[object] | None:
     """The fields of a MoneyRow, None if all of them are empty and the snapshot ends here."""
     funds, books = state.funds, state.books
     settlements = [(symbol, book.listing.settlement) for symbol, book in sorted(books.items())]
@@ -158,10 +162,10 @@ def _money_of(state: State) -> list[object] | None:
         [record for _, record in sorted(state.accounts.items())],
         funds.known_transfers(),
     ]
-    return lists if any(lists) or state.old_invitations else None
+    return lists if any(lists) or state.old_invitations or sessions.last_id > 0 else None
 
 
-def restore_into(state: State, data: object, *, use_up: bool) -> None:
+def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool) -> None:
     """Fill a new exchange with the snapshot's state. O(n log n).
 
     Raises ValueError for whatever is not a snapshot, and LevelUnknownError if this release does not know its level.
@@ -212,10 +216,13 @@ def restore_into(state: State, data: object, *, use_up: bool) -> None:
     for item in row.refused_orders:
         is_list = isinstance(item, list | tuple) and len(item) > 0 and isinstance(item[0], list | tuple)
         _restore_refused_order(state, read_row(RefusedListRow, item) if is_list else read_row(RefusedOrderRow, item))
-    if encode_plain(_money_of(state)) != encode_plain(money):
+    if isinstance(row.sessions, tuple):
+        restore_sessions(state, sessions, *row.sessions)
+    if encode_plain(_money_of(state, sessions)) != encode_plain(money):
         raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
     try:
         check_state(state)
+        check_sessions(state, sessions)
     except AssertionError as error:
         raise ValueError(f"snapshot: {error}") from error
 
@@ -229,7 +236,8 @@ def _restore_nodes(state: State, row: ExchangeRow) -> None:
             raise ValueError("snapshot: a node occurs twice")
     if isinstance(row.old_invitations, list):
         state.old_invitations = dict(row.old_invitations)
-        if not 0 < len(state.old_invitations) == len(row.old_invitations):
+        is_needed = len(row.old_invitations) > 0 or isinstance(row.sessions, tuple)
+        if not is_needed or len(state.old_invitations) != len(row.old_invitations):
             raise ValueError("snapshot: the list of old invitations is empty, or one occurs twice")
 
 

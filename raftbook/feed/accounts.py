@@ -25,6 +25,7 @@ from raftbook.vocabulary.events import (
     NodeEvent,
     OrderEvent,
     Rejection,
+    SessionEvent,
     Ticked,
     Trade,
     TransferEvent,
@@ -47,6 +48,8 @@ def accounts_of(event: Event) -> tuple[str, ...]:
         account = event.account
     elif isinstance(event, AccountEvent):
         account = event.account.account
+    elif isinstance(event, SessionEvent):
+        account = event.session.account
     elif isinstance(event, Rejection):
         account = getattr(event.command, "account", None)
     return (account,) if isinstance(account, str) else ()

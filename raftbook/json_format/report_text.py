@@ -42,7 +42,7 @@ from raftbook.json_format.shapes import (
 from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, are_orders, encode_plain
-from raftbook.vocabulary.events import OrderState, Rejection
+from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection
 from raftbook.vocabulary.execution import APART
 from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
 
@@ -286,6 +286,9 @@ class EventText:
         out.write(self._place.text)
         if shape is _REFUSAL:
             self._refusal()
+        elif shape is _OF_SESSION:
+            self._reason = b',"reason":"' + self._text() + b'"'
+            out.write(self._reason)
         else:
             self._fields(out, shape, shape.place_index + 2, length)
         out.append(125)
@@ -574,6 +577,7 @@ _REASONS: Final[dict[bytes, bytes]] = {}
 """The JSON of reasons with their details, by their bytes."""
 _MOST_REASONS: Final = 1_000
 _REFUSAL: Final = SHAPES[Rejection]
+_OF_SESSION: Final = SHAPES[SessionRejection]
 _DUPLICATE: Final = b',"duplicate":'
 _NAME_AT: Final = NewOrder._fields.index("client_order_id")
 _QUANTITY_AT: Final = NewOrder._fields.index("quantity")

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from raftbook.json_format import Json, command_to_json, event_to_json
+from raftbook.vocabulary import decode_command
+from raftbook.vocabulary.commands import SESSION_COMMANDS, Command, LoggedCommand
 from raftbook.vocabulary.types import NO_ORIGIN
 
 if TYPE_CHECKING:
@@ -18,7 +20,7 @@ if TYPE_CHECKING:
 def entry_to_json(entry: LogEntry) -> Json:
     """An entry with its commands as they were sent. Bytes that are not a valid command only have a `detail`.
 
-    `commands[].command` has the form that the command line accepts.
+    `commands[].command` has the form that the command line accepts, unless it is one of a session.
     """
     decoded = entry.decode()
     json: Json = {"log_index": entry.log_index, "term": entry.term, "kind": decoded.kind.value}
@@ -30,10 +32,23 @@ def entry_to_json(entry: LogEntry) -> Json:
         json["cluster_id"] = entry.cluster_id
     json["size_bytes"] = len(entry.raw)
     json["commands"] = [
-        {"origin": run.origin, "origin_sequence": sequence, "command": command_to_json(command)}
+        {"origin": run.origin, "origin_sequence": sequence, "command": logged_to_json(command)}
         for run in decoded.runs
         for sequence, command in enumerate(run.commands, run.first_sequence)
     ]
+    return json
+
+
+def logged_to_json(command: LoggedCommand) -> Json:
+    """As `command_to_json`, also for the commands of sessions. Nothing reads their JSON."""
+    if isinstance(command, Command):
+        return command_to_json(command)
+    json: Json = {"op": next(op for op, kind in SESSION_COMMANDS.items() if isinstance(command, kind))}
+    for name, value in command._asdict().items():
+        if isinstance(value, bytes):
+            json[name] = command_to_json(decode_command(value))
+        elif value is not None and value is not False:
+            json[name] = getattr(value, "label", value)
     return json
 
 

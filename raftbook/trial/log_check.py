@@ -17,6 +17,7 @@ from raftbook.member.member import CONFIGURATION_ORIGIN
 from raftbook.offline import Audit, EntryKind, LogEntry, Replay, StoredNode, audit_to_json
 from raftbook.state_machine import StateMachine
 from raftbook.trial.ledger import Answer, Attempt, Ledger, Record
+from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.commands import (
     AddInstrument,
     AddNode,
@@ -26,8 +27,10 @@ from raftbook.vocabulary.commands import (
     PromoteNode,
     RaiseLevel,
     RemoveNode,
+    SessionRequest,
     Tick,
 )
+from raftbook.vocabulary.events import SessionRejection
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import NO_ORIGIN
 
@@ -64,16 +67,22 @@ def read_log(folder: Path) -> list[LogEntry]:
 
 
 def with_commands(entry: LogEntry, executions: Iterable[Execution]) -> Iterator[tuple[Command, Execution]]:
-    """The executions of an entry that somebody has submitted, each with its command."""
+    """The executions of an entry that somebody has submitted, each with its command.
+
+    An executed request of a session stands for the command in it. The other commands of sessions are left out.
+    """
     decoded = entry.decode()
     if decoded.kind is EntryKind.UNREADABLE:
         raise DamagedLogError(f"entry {entry.log_index} cannot be read")
     commands = {
-        (run.origin, sequence): command
+        (run.origin, sequence): decode_command(command.command) if isinstance(command, SessionRequest) else command
         for run in decoded.runs
         for sequence, command in enumerate(run.commands, run.first_sequence)
     }
-    return ((commands[one.origin, one.sequence], one) for one in executions if one.origin != NO_ORIGIN)
+    for one in executions:
+        found = None if one.origin == NO_ORIGIN else commands[one.origin, one.sequence]
+        if isinstance(found, Command) and (one.accepted or not isinstance(one.events[0], SessionRejection)):
+            yield found, one
 
 
 def check_logs(

@@ -25,6 +25,9 @@ what the first one wrote. Decoding trusts nothing:
 - **The answer depends on the bytes alone.** `Malformed.detail` is part of events, and so of the digest chain. Its words
   are fixed here, because the words of a library can change with its next release.
 
+The commands of sessions have the same form. Only `decode_logged` knows them, so a door that decodes the bytes of a
+client cannot let one in.
+
 The numbers of types and the order of fields are stored. They never change.
 """
 
@@ -33,7 +36,6 @@ from __future__ import annotations
 from raftbook.vocabulary.command_bytes import COMMAND_VERSION, MAX_COMMAND_BYTES, decode_command, encode_command
 from raftbook.vocabulary.entry_bytes import (
     ENTRY_VERSION,
-    ORIGIN_PATTERN,
     RawRun,
     decode_entry,
     encode_entry,
@@ -41,6 +43,7 @@ from raftbook.vocabulary.entry_bytes import (
 )
 from raftbook.vocabulary.event_bytes import EVENTS_VERSION, encode_events
 from raftbook.vocabulary.snapshot_bytes import SNAPSHOT_VERSION, decode_snapshot, encode_snapshot
+from raftbook.vocabulary.types import ORIGIN_PATTERN
 
 __all__ = [
     "COMMAND_VERSION",

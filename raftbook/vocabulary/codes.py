@@ -72,6 +72,13 @@ DEPOSIT: Final = 1
 WITHDRAW: Final = 2
 TRANSFER: Final = 3
 
+TRADING_SESSION: Final = 1
+DROP_COPY: Final = 2
+
+END: Final = 1
+RESET: Final = 2
+FORGET: Final = 3
+
 ORDER_ACCEPTED: Final = 1
 ORDER_REJECTED: Final = 2
 TRADE: Final = 3
@@ -108,6 +115,9 @@ ACCOUNT_CHANGED: Final = 33
 ACCOUNT_REJECTED: Final = 34
 ORDER_ACTIVATED: Final = 35
 LIST_REJECTED: Final = 36
+SESSION_CHANGED: Final = 37
+SESSION_FORGOTTEN: Final = 38
+SESSION_REJECTED: Final = 39
 
 ORDER_FILLED: Final = 0
 """An events.OrderFilled begins with it. It is no event."""

@@ -12,21 +12,25 @@ from typing import Any, Final, cast, final
 from librt.strings import BytesWriter
 from mypy_extensions import i64
 
-from raftbook.vocabulary.cbor import ARRAY, load, write_head, write_item
+from raftbook.vocabulary.cbor import ARRAY, decode_item, encode_item, load, write_head, write_item
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
     FIRST_LEVELS,
+    FIRST_SESSION_TYPE,
     FROZEN_FIELDS,
     NO_QUANTITY,
+    SESSION_COMMANDS,
     TAIL,
     UNKNOWN_TYPE,
     Command,
+    LoggedCommand,
     Malformed,
     NewList,
     NewOrder,
+    SessionCommand,
     field_counts,
 )
-from raftbook.vocabulary.fields import Accounts, Amount, Field, Flag, Orders, Text, Whole, Word, fields_of
+from raftbook.vocabulary.fields import Accounts, Amount, Encoded, Field, Flag, Orders, Text, Whole, Word, fields_of
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
@@ -149,6 +153,55 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
     return command
 
 
+_SESSION_CLASSES: Final[list[Any]] = [*SESSION_COMMANDS.values()]
+_SESSION_TYPES: Final = {kind: number for number, kind in enumerate(_SESSION_CLASSES, FIRST_SESSION_TYPE)}
+_SESSION_FIELDS: Final = [fields_of(kind) for kind in _SESSION_CLASSES]
+_ONE_BYTE_FOLLOWS: Final = 0x18
+"""The first byte of an integer from 24 to 255."""
+
+
+def encode_logged(command: LoggedCommand) -> bytes:
+    """As `encode_command`, also for the commands of sessions. These always have all their fields."""
+    fields: Any = command
+    number = _SESSION_TYPES.get(type(command))
+    return encode_command(fields) if number is None else encode_item([COMMAND_VERSION, number, *fields])
+
+
+def is_of_session(raw: bytes, begin: i64, end: i64) -> bool:
+    """Whether the command that stands there has the type of a command of sessions."""
+    if end - begin < 4 or raw[begin + 1] != COMMAND_VERSION or raw[begin + 2] != _ONE_BYTE_FOLLOWS:
+        return False
+    return ARRAY + 2 <= raw[begin] < ARRAY + 24 and 0 <= raw[begin + 3] - FIRST_SESSION_TYPE < len(_SESSION_CLASSES)
+
+
+def decode_logged(raw: bytes) -> LoggedCommand:
+    """As `decode_command`, also for the commands of sessions. Use it for the log, and never for bytes of a client."""
+    return decode_of_session(raw) if is_of_session(raw, 0, len(raw)) else decode_command(raw)
+
+
+def decode_of_session(raw: bytes) -> SessionCommand | Malformed:
+    """Decodes bytes for which `is_of_session` holds. The command in a request stays encoded. Never raises. O(size)."""
+    if len(raw) > MAX_COMMAND_BYTES:
+        return Malformed(f"longer than {MAX_COMMAND_BYTES} bytes")
+    try:
+        items = cast("list[object]", decode_item(raw))
+    except ValueError:
+        return Malformed("not canonical, or bytes after the end")
+    place = raw[3] - FIRST_SESSION_TYPE
+    fields, values = _SESSION_FIELDS[place], items[2:]
+    if len(values) != len(fields):
+        return Malformed("wrong number of fields for this command type")
+    try:
+        read = [
+            None if value is None and field.is_optional else _read(field, value, values, NEWEST_LEVEL)
+            for field, value in zip(fields, values, strict=False)
+        ]
+    except _InvalidFieldError as error:
+        return Malformed(str(error))
+    command: SessionCommand = _SESSION_CLASSES[place](*read)
+    return command
+
+
 def fault_of_form(kind: type[Command], count: int, feature_level: int) -> Malformed | None:
     """Why the log has no such command with so many fields at this level."""
     if feature_level < FIRST_LEVELS.get(kind, 1):
@@ -220,6 +273,10 @@ def _read(field: Field, value: object, values: list[object], feature_level: int)
         return value
     if isinstance(kind, Orders):
         return _read_orders(value, values, feature_level)
+    if isinstance(kind, Encoded):
+        if type(value) is not bytes:
+            raise _InvalidFieldError(f"{name} must be bytes")
+        return value
     assert isinstance(kind, Accounts)
     return _read_accounts(value)
 

@@ -28,13 +28,17 @@ from raftbook.vocabulary.fields import (
     ClientOrderId,
     Count,
     Decimals,
+    Encoded,
+    Index,
     Invitation,
     KeyAccounts,
     KeyId,
     KeyName,
     NodeId,
+    Note,
     OrderId,
     Orders,
+    Origin,
     PublicKey,
     Reference,
     StatusAfterAuction,
@@ -58,6 +62,8 @@ from raftbook.vocabulary.types import (
     Peg,
     Role,
     SelfTradePrevention,
+    SessionAction,
+    SessionType,
     Side,
     TimeInForce,
     TradingStatus,
@@ -512,12 +518,112 @@ UNKNOWN_TYPE: Final = Malformed("unknown command type")
 """What a command is to an exchange below its level."""
 
 
+# --- The commands of sessions ----------------------------------------------------------------------------------------
+# Only nodes make them. They are not in Command or TABLE, so no door, document or client knows them.
+
+
+class SessionLogon(NamedTuple):
+    """Gives a session a new connection, and creates it if necessary. Account, suffix and type name the session.
+
+    `connection` is the connection number that the node has seen, or 0 if it has seen no such session. `origin` is the
+    node, and `ticket` the node's own number of the socket. If the socket has the session already, `next_outgoing` is
+    the number of its next message, and its orders stay.
+    """
+
+    account: Account
+    suffix: Account | None
+    session_type: SessionType
+    connection: Index
+    origin: Origin
+    ticket: Index
+    resets: bool = False
+    cancel_on_disconnect: bool = False
+    next_outgoing: Count | None = None
+    not_after: Time | None = None
+
+
+class SessionRequest(NamedTuple):
+    """Executes `command` for the session: a NewOrder, NewList, CancelOrder, ReplaceOrder or CancelAll of its account.
+
+    `next_incoming` is the number after that of the client's message. `name` is the name of the request. A cancel or
+    replace gives it to the order, and is refused if the order differs in one of the last four fields.
+    """
+
+    session_id: Count
+    connection: Count
+    next_incoming: Count
+    command: Annotated[bytes, Encoded()]
+    name: ClientOrderId | None = None
+    symbol: Symbol | None = None
+    side: Side | None = None
+    order_type: OrderType | None = None
+    time_in_force: TimeInForce | None = None
+
+
+class SessionRefusal(NamedTuple):
+    """Adds a refusal that the node has decided on to the outbox. The exchange only stores the `note`."""
+
+    session_id: Count
+    connection: Count
+    next_incoming: Count
+    note: Note
+
+
+class SessionMark(NamedTuple):
+    """From the number `next_outgoing` on, the node sends reports, or else its own messages."""
+
+    session_id: Count
+    connection: Count
+    next_incoming: Count
+    next_outgoing: Count
+    sends_reports: bool
+
+
+class SessionLogoff(NamedTuple):
+    """Ends a connection. Only its own node knows the two numbers. With `is_orderly`, the client knows of the end."""
+
+    session_id: Count
+    connection: Count
+    next_incoming: Count | None = None
+    next_outgoing: Count | None = None
+    is_orderly: bool = False
+
+
+class SessionControl(NamedTuple):
+    """An administrator ends the connection of a session, and may also reset or forget the session."""
+
+    session_id: Count
+    action: SessionAction
+    not_after: Time | None = None
+
+
+SessionCommand = SessionLogon | SessionRequest | SessionRefusal | SessionMark | SessionLogoff | SessionControl
+
+SESSION_COMMANDS: Final[dict[str, type[SessionCommand]]] = {
+    "session_logon": SessionLogon,
+    "session_request": SessionRequest,
+    "session_refusal": SessionRefusal,
+    "session_mark": SessionMark,
+    "session_logoff": SessionLogoff,
+    "session_control": SessionControl,
+}
+"""By their names in `raftbook log dump`. Their types in the log count up from FIRST_SESSION_TYPE, and never change."""
+FIRST_SESSION_TYPE: Final = 101
+
+NOT_OF_SESSION: Final = Malformed("only a trading session takes requests, and only about orders of its own account")
+
+LoggedCommand = Command | SessionCommand
+
+
+# --- Entries ---------------------------------------------------------------------------------------------------------
+
+
 class Run(NamedTuple):
     """Commands of one origin with consecutive sequence numbers, the first of them `first_sequence`."""
 
     origin: str
     first_sequence: int
-    commands: tuple[Command, ...]
+    commands: tuple[LoggedCommand, ...]
 
 
 class Entry(NamedTuple):

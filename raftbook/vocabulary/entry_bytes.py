@@ -5,13 +5,12 @@ entry   [1, timestamp, [[origin, first_sequence, [h'command', …]], …]]
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, UNSIGNED, CborReader, encode_item, size_of_string
-from raftbook.vocabulary.command_bytes import decode_command
+from raftbook.vocabulary.command_bytes import decode_logged
 from raftbook.vocabulary.commands import Entry, Run
-from raftbook.vocabulary.types import MAX_INTEGER, TextCheck
+from raftbook.vocabulary.types import MAX_INTEGER, ORIGIN_PATTERN, TextCheck
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -20,8 +19,6 @@ if TYPE_CHECKING:
 
 ENTRY_VERSION: Final = 1
 
-ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,64}", re.ASCII)
-"""Shape of an origin (a node's id and its start number); match it with `fullmatch`."""
 _ORIGINS: Final = TextCheck(ORIGIN_PATTERN)
 
 
@@ -127,7 +124,7 @@ def decode_entry(raw: bytes) -> Entry | None:
         return None
     timestamp, raw_runs = split
     runs = [
-        Run(origin, first_sequence, tuple([decode_command(raw_command) for raw_command in raw_commands]))
+        Run(origin, first_sequence, tuple([decode_logged(raw_command) for raw_command in raw_commands]))
         for origin, first_sequence, raw_commands in raw_runs
     ]
     return Entry(timestamp, tuple(runs))

@@ -18,7 +18,15 @@ from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, NEGATIVE, NULL, T
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import field_count, with_short_orders
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, NewList, field_counts
-from raftbook.vocabulary.events import EVENT_CLASSES, Event, OrderState, Rejection, Trade
+from raftbook.vocabulary.events import (
+    EVENT_CLASSES,
+    Event,
+    OrderState,
+    Rejection,
+    SessionRejection,
+    SessionReport,
+    Trade,
+)
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind, Reason
 
@@ -215,11 +223,11 @@ def may_be_of_list(raw: bytes, at: i64) -> bool:
     return are_orders(raw, at) or raw[at + 2] > _FIELDS_BEFORE_LIST
 
 
-_REFUSALS: Final = bytes([kind is Rejection for kind in EVENT_CLASSES])
+_REFUSALS: Final = bytes([kind is Rejection or kind is SessionRejection for kind in EVENT_CLASSES])
 
 
 def is_refusal(raw: bytes, at: i64) -> bool:
-    """Whether the event that begins there is a Rejection."""
+    """Whether the event that begins there is a Rejection or a SessionRejection."""
     return raw[at] != _ARRAY_16 and _REFUSALS[raw[at + 1]] == 1
 
 
@@ -263,6 +271,7 @@ decode_plain: Final = msgspec.msgpack.Decoder().decode
 decode_order: Final = msgspec.msgpack.Decoder(OrderState).decode
 decode_orders: Final = msgspec.msgpack.Decoder(tuple[OrderState, ...]).decode
 decode_trade: Final = msgspec.msgpack.Decoder(Trade).decode
+decode_report: Final = msgspec.msgpack.Decoder(SessionReport).decode
 
 
 _decoders: Final = {

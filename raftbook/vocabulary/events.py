@@ -35,7 +35,7 @@ from raftbook.vocabulary.fields import (
     Time,
     Tip,
 )
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord
+from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord, SessionRecord
 from raftbook.vocabulary.types import (
     EventKind,
     ListType,
@@ -324,6 +324,65 @@ class AccountEvent(Struct, frozen=True, array_like=True, gc=False):
     credit_limit: Number | None = None
 
 
+class SessionEvent(Struct, frozen=True, array_like=True, gc=False):
+    """A FIX session changed, or was forgotten. A request of a session has only the events of its command."""
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    session: SessionRecord
+
+
+class SessionRejection(Struct, frozen=True, array_like=True, gc=False):
+    """A command that a node made for a FIX session was refused, and nothing changed."""
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    reason: Reason
+
+
+class Fill(NamedTuple):
+    """One side of a Trade. `fee` and `fee_asset` are those of this side, as the trade has them."""
+
+    trade_id: OrderId
+    price: Price
+    quantity: Quantity
+    is_maker: bool
+    auction: bool
+    fee: Number | None
+    fee_asset: Asset | None
+
+
+class SessionReport(Struct, frozen=True, array_like=True, gc=False):
+    """What a session's outbox keeps of the event that is number `event_number` of its entry, counted from 1.
+
+    | `kind`                        | fields that are set                                                           |
+    |-------------------------------|-------------------------------------------------------------------------------|
+    | that of an OrderEvent         | `order` and its current `name`; `reason`; `former_name` if it was renamed now |
+    | `order_accepted`, `duplicate` | `order` and its current `name`: the answer to a copy                          |
+    | `trade`                       | `order` right after the trade and its current `name`; `fill`                  |
+    | that of a Rejection           | `command` and `name` of the request; `reason`, `detail`, `order`, `duplicate` |
+    | `mass_canceled`               | `command` and `name` of the request; `canceled_count`                         |
+    | `session_changed`             | the `note` of a SessionRefusal                                                |
+    """
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    event_number: Count
+    order: OrderState | None = None
+    name: ClientOrderId | None = None
+    former_name: ClientOrderId | None = None
+    reason: Reason | None = None
+    fill: Fill | None = None
+    command: bytes | None = None
+    detail: str | None = None
+    duplicate: bool = False
+    canceled_count: Index | None = None
+    note: str | None = None
+
+
 Event = (
     OrderEvent
     | Trade
@@ -339,6 +398,8 @@ Event = (
     | TransferEvent
     | FeesEvent
     | AccountEvent
+    | SessionEvent
+    | SessionRejection
 )
 
 
@@ -380,5 +441,8 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     Rejection,  # account_rejected
     OrderEvent,  # order_activated
     Rejection,  # list_rejected
+    SessionEvent,  # session_changed
+    SessionEvent,  # session_forgotten
+    SessionRejection,
 )
 """By the number of the event's kind."""

@@ -41,6 +41,8 @@ from raftbook.vocabulary.types import (
     MOST_CANCEL_AFTER_S,
     MOST_LIST_ORDERS,
     NODE_ID_PATTERN,
+    NOTE_PATTERN,
+    ORIGIN_PATTERN,
     PUBLIC_KEY_PATTERN,
     REACHABLE_ADDRESS_PATTERN,
     SYMBOL_PATTERN,
@@ -113,7 +115,11 @@ class Orders(NamedTuple):
     """The new orders of a list. Each has the symbol and the account of the list, and no `not_after`."""
 
 
-Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders
+class Encoded(NamedTuple):
+    """Another command, in the bytes of the log."""
+
+
+Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders | Encoded
 
 
 class Added(NamedTuple):
@@ -125,7 +131,7 @@ class Added(NamedTuple):
 
 
 def schema(kind: Kind) -> Meta:
-    """The JSON Schema of every kind but Amount, Flag and Orders. msgspec does not check values against it."""
+    """The JSON Schema of every kind but Amount, Flag, Orders and Encoded. msgspec does not check values against it."""
     if isinstance(kind, Text):
         pattern = kind.in_json or kind.pattern
         return Meta(extra_json_schema={"pattern": pattern_of(pattern.pattern), "examples": [kind.example]})
@@ -180,6 +186,7 @@ _REFERENCE: Final = Text(
     CLIENT_ORDER_ID_PATTERN, "1 to 64 printable ASCII characters without spaces", "w1", "reference"
 )
 _INVITATION: Final = Text(INVITATION_PATTERN, "16 of 0-9 a-f", "3f9c2a7be01d4468")
+_ORIGIN: Final = Text(ORIGIN_PATTERN, "1 to 64 of A-Z a-z 0-9 . _ : -", "n1.3")
 _POSITIVE: Final = Whole(1)
 _INDEX: Final = Whole(0)
 _DECIMALS: Final = Whole(0, MAX_DECIMALS)
@@ -199,6 +206,8 @@ Address = Annotated[str, _ADDRESS, schema(_ADDRESS)]
 Invitation = Annotated[str, _INVITATION, schema(_INVITATION)]
 Asset = Annotated[str, _ASSET, schema(_ASSET)]
 Reference = Annotated[str, _REFERENCE, schema(_REFERENCE)]
+Origin = Annotated[str, _ORIGIN, schema(_ORIGIN)]
+Note = Annotated[str, Text(NOTE_PATTERN, "1 to 512 ASCII characters", "no such side")]
 OrderId = Annotated[int, _POSITIVE, schema(_POSITIVE)]
 Index = Annotated[int, _INDEX, schema(_INDEX)]
 Count = Annotated[int, _POSITIVE, schema(_POSITIVE)]

@@ -1,4 +1,4 @@
-"""Records that the exchange keeps, and that events contain: instruments, API keys, nodes, assets and accounts."""
+"""Records that the exchange keeps, and that events contain: instruments, keys, nodes, assets, accounts, sessions."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from raftbook.vocabulary.fields import (
     KeyName,
     NodeId,
     Notional,
+    Origin,
     Percent,
     Price,
     PublicKey,
@@ -25,7 +26,15 @@ from raftbook.vocabulary.fields import (
     Symbol,
     Time,
 )
-from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, FeeAsset, Number, Role, SelfTradePrevention
+from raftbook.vocabulary.types import (
+    ALL_ACCOUNTS,
+    AccountStatus,
+    FeeAsset,
+    Number,
+    Role,
+    SelfTradePrevention,
+    SessionType,
+)
 
 
 class Instrument(NamedTuple):
@@ -134,4 +143,31 @@ class BalanceRecord(NamedTuple):
     free: Number
 
 
-RECORDS: Final = (Instrument, KeyRecord, NodeRecord, AssetRecord, AccountRecord, BalanceRecord)
+class SessionRecord(NamedTuple):
+    """A FIX session. While it has a connection, `connected_at` is the node's origin, and `ticket` names the socket.
+
+    `connection` rises with every logon and logoff. `ended_orderly` says whether the client knew of the end of the
+    connection before. The last mark says that from the outgoing number `mark_number` on come reports
+    (`sends_reports`) or the node's own messages. The next report after it is `mark_report`. `report_count` counts all
+    reports so far. `idle_since` is the log time since when the session has no connection and no `open_orders`.
+    """
+
+    session_id: Count
+    account: Account
+    suffix: Account | None
+    session_type: SessionType
+    connection: Count
+    connected_at: Origin | None
+    ticket: Index | None
+    cancel_on_disconnect: bool
+    ended_orderly: bool
+    next_incoming: Count
+    mark_number: Count
+    mark_report: Count
+    sends_reports: bool
+    report_count: Index
+    open_orders: Index
+    idle_since: Time | None
+
+
+RECORDS: Final = (Instrument, KeyRecord, NodeRecord, AssetRecord, AccountRecord, BalanceRecord, SessionRecord)

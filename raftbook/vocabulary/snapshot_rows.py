@@ -19,7 +19,7 @@ from raftbook.vocabulary.commands import TAIL, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
 from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
 from raftbook.vocabulary.fields import Accounts, Amount, Text, Unit, Whole, without_none
-from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord
+from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord, SessionRecord
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
@@ -39,7 +39,7 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-PlainValue = int | str | bool | None | list["PlainValue"]
+PlainValue = int | str | bytes | bool | None | list["PlainValue"]
 
 Natural = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
 Positive = Annotated[int, Meta(ge=1, le=MAX_INTEGER)]
@@ -103,6 +103,8 @@ if TYPE_CHECKING:
     KeyRow: TypeAlias = KeyRecord
     NodeRow: TypeAlias = NodeRecord
     AccountRow: TypeAlias = AccountRecord
+    _SessionFields: TypeAlias = SessionRecord
+    _Name: TypeAlias = str
 else:
     _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
     _Reference, _Invitation = map(_checked, (fields.Reference, fields.Invitation))
@@ -112,6 +114,7 @@ else:
     InstrumentRow = _tuple_row(Instrument, _SINCE_MONEY, taker_fee=_TakerFee | None)
     IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
     KeyRow, NodeRow, AccountRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord))
+    _SessionFields, _Name = _tuple_row(SessionRecord), _checked(fields.ClientOrderId)
 
 
 class _Row(Struct, array_like=True, forbid_unknown_fields=True, gc=False):
@@ -286,13 +289,31 @@ class MoneyRow(_Row):
     transfers: list[Any]
 
 
+class SessionRow(_Row):
+    """A session. `reports` has the bytes of each SessionReport that it keeps, the oldest first.
+
+    `spans` has the outgoing number of a report, its number in the outbox, and how many reports had consecutive numbers
+    from there. Numbers below `lost_below` cannot be sent again. `current` has the id and the current name of each order
+    that it remembers, by order id. `retired` has the report until which it remembers a name, the name, and the id of
+    its order, the earliest first.
+    """
+
+    record: _SessionFields
+    reports: list[bytes]
+    spans: list[tuple[Positive, Positive, Positive]]
+    lost_below: Positive
+    current: list[tuple[Positive, _Name]]
+    retired: list[tuple[Positive, _Name, Positive]]
+
+
 class ExchangeRow(_Row):
     """The exchange. `watermarks` are sorted by origin, and books are in the order in which they were added.
 
     `closed_orders` has [account, orders in the order in which they closed], sorted by account. `refused_orders` are
     sorted by account, then the oldest first. `api_keys` is the highest number of keys, and the keys by creation.
     `nodes` are in the order in which their ids were first added. `old_invitations` has those whose nodes are no longer
-    known, each with the log time since when, the oldest first. It is left out if there are none.
+    known, each with the log time since when, the oldest first. It is left out if there are none, and no field follows.
+    `sessions` is the last session id, and a SessionRow for each session by id. It is left out if there never was one.
     """
 
     version: int
@@ -309,6 +330,7 @@ class ExchangeRow(_Row):
     nodes: list[NodeRow] | UnsetType = UNSET
     money: MoneyRow | UnsetType = UNSET
     old_invitations: list[tuple[_Invitation, Natural]] | UnsetType = UNSET
+    sessions: tuple[Positive, list[Any]] | UnsetType = UNSET
 
 
 class TradesRow(_Row):

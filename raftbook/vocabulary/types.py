@@ -61,6 +61,12 @@ REACHABLE_ADDRESS_PATTERN: Final = re.compile(
 INVITATION_PATTERN: Final = re.compile(r"[0-9a-f]{16}", re.ASCII)
 """Shape of an invitation to join the cluster; match it with `fullmatch`."""
 
+ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,64}", re.ASCII)
+"""Shape of an origin (a node's id and its start number); match it with `fullmatch`."""
+
+NOTE_PATTERN: Final = re.compile(r"[\x00-\x7f]{1,512}", re.ASCII)
+"""Shape of a refusal that a node has written for a session; match it with `fullmatch`."""
+
 ALL_ACCOUNTS: Final = "*"
 """The only item in the `accounts` of a key that may use every account."""
 
@@ -96,6 +102,18 @@ UNSPENT_AMOUNT_LEVEL: Final = 4
 
 LONG_COMMANDS_LEVEL: Final = 4
 """From this feature level on, a command may be as long as a list needs."""
+
+SESSIONS_LEVEL: Final = 4
+"""From this feature level on, the exchange has sessions."""
+
+MOST_SESSIONS: Final = 1_000
+MOST_SESSIONS_OF_ACCOUNT: Final = 20
+
+MOST_OWN_MESSAGES: Final = 1_000
+"""After one mark, a node may send so many messages of its own to the client of a session."""
+
+SESSIONS_KEPT_NS: Final = 7 * 24 * 60 * 60 * 1_000_000_000
+"""A session is forgotten after this time without a connection and without live orders."""
 
 MOST_LIST_ORDERS: Final = 3
 
@@ -325,6 +343,23 @@ class Role(_LabelledEnum):
     """Everything: instruments, trading statuses, keys, all accounts."""
 
 
+class SessionType(_LabelledEnum):
+    TRADING = codes.TRADING_SESSION
+    """Enters orders, and gets their reports."""
+    DROP_COPY = codes.DROP_COPY
+    """Gets the reports of all orders of its account."""
+
+
+class SessionAction(_LabelledEnum):
+    """What an administrator does to a session. Each action ends its connection first."""
+
+    END = codes.END
+    RESET = codes.RESET
+    """The numbers of both sides begin at 1 again."""
+    FORGET = codes.FORGET
+    """The session and its reports are dropped. Its orders stay."""
+
+
 class EventKind(_LabelledEnum):
     """What happened. JSON has the label in the field `event`."""
 
@@ -367,6 +402,9 @@ class EventKind(_LabelledEnum):
     ORDER_ACTIVATED = codes.ORDER_ACTIVATED
     """An exit of a list starts."""
     LIST_REJECTED = codes.LIST_REJECTED
+    SESSION_CHANGED = codes.SESSION_CHANGED
+    SESSION_FORGOTTEN = codes.SESSION_FORGOTTEN
+    SESSION_REJECTED = codes.SESSION_REJECTED
 
 
 class Reason(StrEnum):
@@ -417,6 +455,11 @@ class Reason(StrEnum):
     WOULD_TRIGGER = "would_trigger"
     ACCOUNT_BLOCKED = "account_blocked"
     """Also cancels the orders of an account that is blocked."""
+    # Refusals of the commands of sessions. Only nodes get them.
+    UNKNOWN_SESSION = "unknown_session"
+    STALE_CONNECTION = "stale_connection"
+    WRONG_NUMBER = "wrong_number"
+    TOO_MANY_SESSIONS = "too_many_sessions"
     # Ends of orders.
     REQUESTED = "requested"
     IOC = "ioc"
@@ -432,6 +475,8 @@ class Reason(StrEnum):
     """Their account did not repeat its `cancel_after` in time."""
     OCO = "oco"
     """The other order of their pair has traded, or was triggered."""
+    DISCONNECTED = "disconnected"
+    """The connection of their session has ended, and had asked for this."""
     # Changes that nobody asked for.
     ICEBERG_REFRESH = "iceberg_refresh"
     VOLATILITY = "volatility"

@@ -13,12 +13,14 @@ import sys
 import pytest
 
 from cli.commands.log import ENTRY_HEADER, entry_line
+from cli.display.render import event_line
 from raftbook.json_format import book_to_json
-from raftbook.offline import StoredNode
+from raftbook.offline import Audit, StoredNode, entry_to_json, events_to_json
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, Tick
 from raftbook.vocabulary.types import Number, Side
 from tests.cli.command_line import PROJECT_ROOT, environment
 from tests.offline.written_node import ACME, NO_OP, ORIGIN, START_TIME, STEP_NS, WrittenNode, fingerprint, order
+from tests.support.sample_sessions import ONE_OF_EACH
 
 
 @pytest.fixture(scope="module")
@@ -70,6 +72,34 @@ def book_at_end(node):
     exchange = node.state.exchange
     bids, asks = exchange.depth("ACME")
     return json.loads(json.dumps(book_to_json("ACME", node.state.index, bids, asks, exchange.instruments["ACME"])))
+
+
+def test_a_log_with_sessions_is_dumped_replayed_and_audited(tmp_path):
+    node = WrittenNode(tmp_path / "n1")
+    node.enter(RaiseLevel(4), ACME, *ONE_OF_EACH[:2])
+    node.snapshot()
+    node.enter(*ONE_OF_EACH[2:], ONE_OF_EACH[1])
+    node.close()
+    with StoredNode.open(node.folder) as stored:
+        first, _ = stored.entries()
+        assert entry_to_json(first)["commands"][3]["command"] == {
+            "op": "session_request",
+            "session_id": 1,
+            "connection": 1,
+            "next_incoming": 3,
+            "command": {"op": "cancel_all", "account": "alice"},
+            "name": "q1",
+        }
+        assert "1 session_logon, 1 session_request" in entry_line(first)
+        replay = stored.replay()
+        audit = Audit(replay.state.exchange)
+        [(_, executions)] = replay
+    _, mark, *_, stale = map(event_line, events_to_json(executions, replay.state.exchange.instruments))
+    assert mark == "#2 session changed 1 (trading, alice@desk2), connection 1 at n1.1, next incoming 4, reports from 2"
+    assert stale.startswith("#2 session rejected")
+    assert "stale_connection" in stale
+    assert (audit.follow(executions), audit.problems) == ([], [])
+    assert (replay.begin_index, replay.state.state_digest()) == (1, node.state_digests[2])
 
 
 class TestDump:

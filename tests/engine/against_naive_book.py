@@ -3,6 +3,7 @@
     python -m tests.engine.against_naive_book --commands 5000000 --seed 1 --jobs 2
 
 Every second life has lists and conditional orders. With `--lists`, every life has them, and money.
+With `--sessions`, every life has them too, and most orders come through sessions.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
 """
 
@@ -21,11 +22,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn, TimeRemainingColumn
 
+from raftbook.engine import RaiseLevel
 from tests.engine.dense_flow import DenseFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NODE_IDS, NodeFlow, a_crowd
+from tests.engine.session_flow import SessionFlow
 from tests.engine.side_by_side import SideBySide
 
 if TYPE_CHECKING:
@@ -95,6 +98,26 @@ def live(seed: int, *, lists: bool = False, entries_per_check: int = ENTRIES_PER
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
+def live_with_sessions(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+    """As `live`, with lists and sessions."""
+    flow, money = ListFlow(Random(seed)), ListMoneyFlow(Random(f"money of {seed}"), MONEY_SHARE / 3, 0.5)
+    sessions = SessionFlow(Random(f"sessions of {seed}"), is_crowded=seed % 5 == 1)
+    both, now = SideBySide(flow.closed_orders_kept), flow.first_moment
+    both.apply(now, (*sessions.begin()[:1], RaiseLevel(4), *money.begin(flow.instruments()), *sessions.begin()))
+    while both.next_sequence <= COMMANDS_PER_LIFE:
+        now += flow.elapsed(now) + sessions.elapsed()
+        commands = (*money.ordered(flow.commands(now, both.live_orders, both.exchange.statuses)), *money.commands(now))
+        both.apply(now, sessions.around(now, commands, both.exchange.sessions))
+        if both.exchange.log_index % (4 * entries_per_check) == 0:
+            both.exchange.check()
+            both.assert_equal_state()
+        if both.exchange.log_index % (12 * entries_per_check) == 0:
+            both.restore()
+    both.restore()
+    both.assert_equal_state()
+    return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
+
+
 def outcome_of(life: Callable[[int], Life], seed: int) -> Life | Failure:
     try:
         return life(seed)
@@ -124,9 +147,11 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--seed", type=int, default=1, help="of the first life")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     parser.add_argument("--lists", action="store_true", help="every life has lists and money")
+    parser.add_argument("--sessions", action="store_true", help="every life has lists and sessions")
     parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
     options = parser.parse_args(arguments)
-    life = partial(live, lists=options.lists, entries_per_check=options.check_every)
+    kind = live_with_sessions if options.sessions else partial(live, lists=options.lists)
+    life = partial(kind, entries_per_check=options.check_every)
 
     screen = Console(stderr=True)
     columns = (TextColumn("commands"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), TimeRemainingColumn())
@@ -143,6 +168,7 @@ def main(arguments: Sequence[str]) -> int:
                 failures += 1
                 again = f"python -m tests.engine.against_naive_book --seed {outcome.seed} --commands 1"
                 again += f" --check-every {options.check_every}" + (" --lists" if options.lists else "")
+                again += " --sessions" if options.sessions else ""
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue
             commands += outcome.commands

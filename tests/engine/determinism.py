@@ -27,13 +27,16 @@ from rich.table import Table
 from raftbook.engine import AddNode, Command, Event, Exchange, Execution, Malformed, RaiseLevel
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary import RawRun, encode_entry
+from raftbook.vocabulary.command_bytes import encode_logged
+from raftbook.vocabulary.commands import LoggedCommand
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT
 from tests.engine.dense_flow import DenseFlow
 from tests.engine.key_flow import KeyFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NodeFlow
+from tests.engine.session_flow import SessionFlow
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -49,6 +52,7 @@ FLOW_COMMANDS = 2_000
 MONEY_COMMANDS = 1_000
 LIST_COMMANDS = 500
 LISTS_SEED = 28
+SESSION_COMMANDS = 200
 NO_COMMAND = b"\xff"
 SUBPROCESS_TIMEOUT_S = 600
 
@@ -73,8 +77,8 @@ def state_machine(closed_orders_kept: int) -> StateMachine:
     return machine
 
 
-def raw_entry(timestamp: int, first_sequence: int, commands: Sequence[Command]) -> bytes:
-    raw = tuple(NO_COMMAND if isinstance(command, Malformed) else encode_command(command) for command in commands)
+def raw_entry(timestamp: int, first_sequence: int, commands: Sequence[LoggedCommand]) -> bytes:
+    raw = tuple(NO_COMMAND if isinstance(command, Malformed) else encode_logged(command) for command in commands)
     return encode_entry(timestamp, [RawRun(ORIGIN, first_sequence, raw)] if raw else [])
 
 
@@ -180,6 +184,23 @@ def log_with_money(name: str, flow: DenseFlow, money: MoneyFlow, command_count: 
     return Log(name, flow.closed_orders_kept, tuple(raw_entries))
 
 
+def sessions_log() -> Log:
+    """Level 4: most orders come through sessions."""
+    flow, sessions = DenseFlow(Random(4)), SessionFlow(Random(4))
+    machine = state_machine(flow.closed_orders_kept)
+    now, sequence = flow.first_moment, 1
+    commands: Sequence[LoggedCommand] = (RaiseLevel(4), *flow.instruments(), *sessions.begin())
+    raw_entries = []
+    while sequence <= SESSION_COMMANDS:
+        raw_entries.append(raw_entry(now, sequence, commands))
+        machine.apply(machine.index + 1, raw_entries[-1])
+        sequence += len(commands)
+        now += flow.elapsed(now) + sessions.elapsed()
+        exchange = machine.exchange
+        commands = sessions.around(now, flow.commands(now, exchange.orders(), exchange.statuses), exchange.sessions)
+    return Log("sessions", flow.closed_orders_kept, tuple(raw_entries))
+
+
 def logs() -> Iterator[Log]:
     yield from map(dense_log, DENSE_SEEDS)
     yield flow_log()
@@ -187,6 +208,7 @@ def logs() -> Iterator[Log]:
     yield level_2_log()
     yield money_log()
     yield lists_log()
+    yield sessions_log()
 
 
 def events_of(executions: Iterable[Execution]) -> list[Event]:

@@ -26,12 +26,15 @@ from raftbook.engine import (
     OrderType,
     Rejection,
     SelfTradePrevention,
+    SessionEvent,
+    SessionRejection,
     Side,
     Ticked,
     Trade,
     TransferEvent,
 )
 from raftbook.vocabulary.commands import TAIL
+from raftbook.vocabulary.records import SessionRecord
 from raftbook.vocabulary.types import DAY_NS, FEE_DECIMALS, PERCENT_DECIMALS, AccountStatus, EventKind
 
 
@@ -90,6 +93,10 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words.append(_render_node(event.node))
         case AssetEvent() | TransferEvent() | FeesEvent() | AccountEvent():
             words += _words_of_money(event)
+        case SessionEvent():
+            words.append(_render_session(event.session))
+        case SessionRejection():
+            words.append(event.reason.value)
         case Ticked():
             words.append(f"at {render_time(event.timestamp)}")
     return " ".join(words)
@@ -244,6 +251,21 @@ def _render_key(key: KeyRecord) -> str:
     return (
         f"{key.key_id} {key.role.label} of {key.name} for {accounts}, created at {render_time(key.created_at)}{revoked}"
     )
+
+
+def _render_session(session: SessionRecord) -> str:
+    name = "@".join(filter(None, (session.account, session.suffix)))
+    parts = [f"{session.session_id}.{session.connection} {name} {session.session_type.label}"]
+    parts += [f"at {session.connected_at}" if session.connected_at else "off"]
+    parts += ["cancels"] if session.cancel_on_disconnect else []
+    parts += [] if session.ended_orderly else ["was cut off"]
+    parts += [
+        f"in {session.next_incoming}",
+        f"{'reports' if session.sends_reports else 'own'} from {session.mark_number}",
+    ]
+    parts += [f"next report {session.mark_report} of {session.report_count}"]
+    parts += [] if session.idle_since is None else [f"idle since {render_time(session.idle_since)}"]
+    return ", ".join(parts)
 
 
 def _render_node(node: NodeRecord) -> str:

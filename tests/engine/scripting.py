@@ -33,12 +33,15 @@
     remove n4
     fill_nodes                                          adds nodes until there are as many as there may be; no answer
     fill_transfers 47                                   so many deposits of 1 USD, to as many accounts; no answer
+    fill_sessions alice                                 as many sessions as an account may have; no answer
     tick
     malformed no such bytes
     pass                                                an entry without commands
     book ACME                                           shows the book, every order as quantity (client order id)
     order alice a1                                      shows one order
     next_expiry                                         shows when the next order expires
+
+script_sessions.py has the lines about sessions.
 
 Each command is an entry of its own; an indented one belongs to the entry of the line above.
 
@@ -48,10 +51,11 @@ command that traded stands the order as it ended, and with it every stop and exi
 
 from __future__ import annotations
 
-from raftbook.engine import Entry, Exchange, Execution, Rejection, Run
-from raftbook.vocabulary.types import LIVE_STATUSES, MOST_NODES, NO_ORIGIN
+from raftbook.engine import Entry, Exchange, Execution, Rejection, Run, SessionRejection
+from raftbook.vocabulary.types import DAY_NS, LIVE_STATUSES, MOST_NODES, MOST_SESSIONS_OF_ACCOUNT, NO_ORIGIN
 from tests.engine.script_answers import render_balances, render_book, render_execution, render_order, render_time
 from tests.engine.script_commands import parse_command, parse_time
+from tests.engine.script_sessions import parse_logged, render_outbox
 
 SEPARATOR = "----"
 
@@ -112,6 +116,9 @@ class Session:
                 accounts = range(self.submitted, self.submitted + int(count))
                 self.apply([parse_command(f"filler-{number} deposits 1 USD ref=f") for number in accounts])
                 return []
+            case ["fill_sessions", account]:
+                self.apply([parse_logged(f"logon {account}@{one} seen=0") for one in range(MOST_SESSIONS_OF_ACCOUNT)])
+                return []
             case ["at", time]:
                 self.time = parse_time(time)
                 return []
@@ -125,9 +132,11 @@ class Session:
             case ["next_expiry"]:
                 expiry = self.exchange.next_expiry
                 return ["none" if expiry is None else f"  at {render_time(expiry)}"]
+            case ["outbox", session_id]:
+                return render_outbox(self.exchange, int(session_id))
             case ["pass"]:
                 return self.apply([])
-        return self.apply([parse_command(line) for line in step])
+        return self.apply([parse_logged(line) for line in step])
 
     def apply(self, commands) -> list[str]:
         """The commands as one entry of the log."""
@@ -141,7 +150,7 @@ class Session:
             range(self.submitted - len(commands) + 1, self.submitted + 1)
         )
         for execution in executions:
-            refused = any(isinstance(event, Rejection) for event in execution.events)
+            refused = any(isinstance(event, Rejection | SessionRejection) for event in execution.events)
             assert execution.accepted is not refused
         return [line for execution in executions for line in render_execution(self.exchange, execution)]
 
@@ -154,4 +163,6 @@ class Session:
             order.expire_time for order in orders if order.status in LIVE_STATUSES and order.expire_time is not None
         ]
         expiries += [account.cancel_at for account in self.exchange.accounts.values() if account.cancel_at is not None]
+        idle = [session.idle_since for session in self.exchange.sessions.records()]
+        expiries += [since + 7 * DAY_NS for since in idle if since is not None]
         assert self.exchange.next_expiry == min(expiries, default=None)

@@ -50,7 +50,11 @@ class SideBySide:
 
     def apply_entry(self, entry: Entry) -> list[Execution]:
         index = self.exchange.log_index + 1
+        before = {record.session_id: record for record in self.exchange.sessions.records()}
         executions = without_words(self.exchange.apply(index, entry))
+        after = {record.session_id: record for record in self.exchange.sessions.records()}
+        changed = {one for one in before | after if before.get(one) != after.get(one)}
+        assert changed <= set(self.exchange.sessions.changed_by(index)), "a door would miss a change of its session"
         expected = self.naive.apply(index, entry)
         assert executions == expected, difference(executions, expected)
         # The encoding tells apart what Python holds to be equal, as 1 and True.
@@ -89,12 +93,35 @@ class SideBySide:
         _assert_equal("balances", exchange.balances(), naive.money.told_balances())
         _assert_equal("accounts", exchange.accounts, naive.accounts)
         _assert_equal("orders", exchange.orders(open_only=False), naive.all_orders(open_only=False))
+        assert_equal_sessions(exchange, naive)
 
     def restore(self) -> None:
         """Goes on with an exchange that was restored from a snapshot of this one."""
         snapshot = self.exchange.to_snapshot()
         self.exchange = Exchange.from_snapshot(snapshot)
         _assert_equal("snapshot of the restored exchange", self.exchange.to_snapshot(), snapshot)
+
+
+def assert_equal_sessions(exchange: Exchange, naive: NaiveExchange) -> None:
+    """All that a door can read of them."""
+    _assert_equal("sessions", exchange.sessions.records(), [one.record for one in naive.sessions.sessions])
+    for expected in naive.sessions.sessions:
+        record = expected.record
+        session = exchange.sessions.get(record.session_id)
+        outbox = session.outbox
+        reports = [replace(outbox.report(number), detail=None) for number in range(outbox.first, outbox.end)]
+        _assert_equal(f"reports of {record}", reports, expected.reports[expected.dropped :])
+        _assert_equal(f"names of {record}", session.names, {one.name: one.order.order_id for one in expected.names})
+        current = {one.order.order_id: one.name for one in expected.names if one.is_current}
+        _assert_equal(f"current names of {record}", session.current, current)
+        numbered = dict(expected.numbered)
+        if record.sends_reports:
+            numbered |= dict(enumerate(range(record.mark_report, record.report_count + 1), record.mark_number))
+        lowest = 1 + max((number for number, report in numbered.items() if report <= expected.dropped), default=0)
+        _assert_equal(f"first resendable number of {record}", outbox.first_resendable, lowest)
+        for asked in {lowest, *(number + step for number in numbered if number > lowest for step in (-1, 0, 1))}:
+            following = next((pair for pair in numbered.items() if pair[0] >= asked), None)
+            _assert_equal(f"report from {asked} on of {record}", outbox.numbered_from(asked), following)
 
 
 def without_words(executions: Iterable[Execution]) -> list[Execution]:

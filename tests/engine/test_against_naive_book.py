@@ -45,8 +45,9 @@ from raftbook.engine import (
 )
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
-from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live
+from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live, live_with_sessions
 from tests.engine.list_flow import OF_LEVEL_4
+from tests.engine.session_flow import OF_SESSIONS
 from tests.engine.side_by_side import SideBySide
 from tests.support.effort import tries
 from tests.tiers import seeds
@@ -319,6 +320,12 @@ def test_both_forget_the_same_references_and_invitations(seed):
     assert crowded_life(seed)["node_rejected: node_exists"]
 
 
+@pytest.mark.campaign
+@pytest.mark.parametrize("seed", range(6, 6 + tries(10)))
+def test_both_have_the_same_sessions(seed):
+    assert live_with_sessions(seed).reached["session_changed"]
+
+
 def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgotten():
     both, one = SideBySide(closed_orders_kept=1), Number(1, 0)
     both.apply(0, (RaiseLevel(4), AddAsset("USD", 0), AddAsset("LEFT", 0), AddAsset("STAYS", 0)))
@@ -335,10 +342,11 @@ def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgo
 def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     """Or the comparison would say less than it seems to."""
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
+    reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []
-    assert [name for name in OF_LEVEL_4 if reached[name] < 3] == []
+    assert [name for name in (*OF_LEVEL_4, *OF_SESSIONS) if reached[name] < 3] == []
 
 
 @pytest.mark.parametrize("first_seed", range(1 + LIVES_FOR_ALL_EVENTS, 1 + LIVES, CHUNK))

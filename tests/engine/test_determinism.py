@@ -27,7 +27,8 @@ from raftbook.engine import (
 )
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import decode_command, decode_entry, encode_command, encode_entry, split_entry
+from raftbook.vocabulary import decode_entry, encode_entry, split_entry
+from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from tests.engine.determinism import (
     DENSE_SEEDS,
     KEPT,
@@ -46,7 +47,7 @@ from tests.engine.determinism import (
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.side_by_side import names_of
 
-LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2", "lists")
+LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2", "lists", "sessions")
 
 pytestmark = pytest.mark.xdist_group("determinism")
 
@@ -121,8 +122,8 @@ def test_decoded_and_encoded_again_it_is_the_same_log(all_logs, expected, name):
 
 
 def encoded_again(raw):
-    command = decode_command(raw)
-    return raw if isinstance(command, Malformed) else encode_command(command)
+    command = decode_logged(raw)
+    return raw if isinstance(command, Malformed) else encode_logged(command)
 
 
 def test_the_logs_hold_everything_there_is(all_logs):

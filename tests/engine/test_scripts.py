@@ -21,6 +21,7 @@ from raftbook.engine import (
 from raftbook.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary.types import NO_ORIGIN
 from tests.engine.scripting import Session, run_script
+from tests.engine.side_by_side import assert_equal_sessions
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 
@@ -56,6 +57,7 @@ class BesideTheOracle(Session):
     def apply_entry(self, log_index, entry):
         executions = super().apply_entry(log_index, entry)
         assert [without_details(execution) for execution in executions] == self.oracle.apply(log_index, entry)
+        assert_equal_sessions(self.exchange, self.oracle)
         return executions
 
 
@@ -91,9 +93,7 @@ def test_the_scripts_reach_every_reason(all_events):
 def test_the_scripts_reach_every_kind_of_event_and_each_kind_of_refusal_for_lateness(all_events):
     reached = {event.kind for event in all_events}
     assert [kind for kind in EventKind if kind not in reached] == []
-    late = {
-        event.kind for event in all_events if isinstance(event, Rejection) and event.reason is Reason.SUBMISSION_EXPIRED
-    }
+    late = {event.kind for event in all_events if getattr(event, "reason", None) is Reason.SUBMISSION_EXPIRED}
     assert late == {kind for kind in EventKind if kind.label.endswith("_rejected")}
 
 
@@ -134,7 +134,12 @@ def test_the_scripts_refuse_orders_of_every_type_and_time_in_force(all_events):
 def test_the_scripts_let_time_and_auctions_speak_without_a_submission():
     executions = [execution for path in SCRIPTS for execution in executions_of(path)]
     reached = {event.kind for execution in executions if execution.origin == NO_ORIGIN for event in execution.events}
-    assert reached == {EventKind.ORDER_CANCELED, EventKind.INDICATIVE_CHANGED, EventKind.ACCOUNT_CHANGED}
+    assert {kind.label for kind in reached} == {
+        "order_canceled",
+        "indicative_changed",
+        "account_changed",
+        "session_forgotten",
+    }
 
 
 def test_the_scripts_repeat_every_refusal_that_is_remembered(all_events):

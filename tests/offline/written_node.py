@@ -13,14 +13,15 @@ from raftbook.replication.storage.disk import FileDisk
 from raftbook.replication.storage.snapshot_store import SnapshotStore
 from raftbook.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary import RawRun, encode_entry
+from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from raftbook.vocabulary.commands import Command
+    from raftbook.vocabulary.commands import LoggedCommand
 
 N1 = Identity("local-3", "n1")
 NO_OP = b"\x01"
@@ -66,9 +67,9 @@ class WrittenNode:
         self.flush()
         return index
 
-    def enter(self, *commands: Command | bytes) -> int:
+    def enter(self, *commands: LoggedCommand | bytes) -> int:
         """One entry with these submissions; bytes stand for a command that is none."""
-        raw = tuple(command if isinstance(command, bytes) else encode_command(command) for command in commands)
+        raw = tuple(command if isinstance(command, bytes) else encode_logged(command) for command in commands)
         run = RawRun(ORIGIN, self._sequence + 1, raw)
         self._sequence += len(raw)
         timestamp = START_TIME + (self.log.last_index + 1) * STEP_NS

@@ -16,6 +16,7 @@ from tests.sharding.conftest import Link
 from tests.support.memory_node import ORIGIN
 from tests.support.money import fund
 from tests.support.sample_orders import ACME, bracket, order, sell
+from tests.support.sample_sessions import AS_JSON
 
 if TYPE_CHECKING:
     import httpx
@@ -447,3 +448,10 @@ async def test_a_list_goes_to_the_shard_of_its_symbol_and_so_does_a_cancel_that_
     reports = (await market.http.post("/v1/commands", json=[command("new_list", bracket("l2")), cancel])).json()
     assert [(one["shard"], one["status"], len(one["events"])) for one in reports] == [("north", "accepted", 3)] * 2
     assert len((await market.http.get("/v1/orders", params={"status": "inactive"})).json()) == 2
+
+
+async def test_the_gateway_takes_no_command_of_a_session(market):
+    taken = [service.taken for service in market.services.values()]
+    reports = (await market.http.post("/v1/commands", json=AS_JSON)).json()
+    assert [(report["origin"], report["field"]) for report in reports] == [(None, "op")] * len(AS_JSON)
+    assert [service.taken for service in market.services.values()] == taken

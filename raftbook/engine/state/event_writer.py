@@ -88,7 +88,7 @@ def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
     write_integer(out, decimals)
 
 
-def _write_order(out: BytesWriter, order: Order | bytes) -> None:
+def write_order(out: BytesWriter, order: Order | bytes) -> None:
     if isinstance(order, Order):
         order.write(out)
     else:
@@ -117,6 +117,29 @@ class TradePlace:
         self.end = end
 
 
+class Observer:
+    """Hears of events about orders, each right after it was written. The sessions make their reports in this way."""
+
+    __slots__ = ()
+
+    def order_changed(self, journal: Journal, kind: int, order: Order, reason: Reason | None) -> None:
+        raise NotImplementedError
+
+    def traded(self, journal: Journal, trade: Trade, maker: Order, taker: Order) -> None:
+        raise NotImplementedError
+
+    def repeated(self, journal: Journal, order: Order) -> None:
+        raise NotImplementedError
+
+    def refused(
+        self, journal: Journal, kind: int, reason: Reason, detail: str | None, order: Order | bytes | None, again: bool
+    ) -> None:
+        raise NotImplementedError
+
+    def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
+        raise NotImplementedError
+
+
 @final
 class Journal:
     """`log_index` and `time` (nanoseconds) are those of the entry at work. `last_trade_id` counts all trades.
@@ -143,6 +166,7 @@ class Journal:
         "event_count",
         "last_trade_id",
         "log_index",
+        "observer",
         "time",
     )
 
@@ -151,6 +175,7 @@ class Journal:
         self.time: i64 = 0
         self.last_trade_id: i64 = 0
         self.auctions: dict[str, OrderBook] = {}
+        self.observer: Observer | None = None
         self.event_count: i64 = 0
         """The events of the entry at work so far."""
         self._out = BytesWriter()
@@ -202,7 +227,7 @@ class Journal:
             write_i64_le(marks, self._order_at)
         else:
             write_i64_le(marks, APART - len(self._orders))
-            _write_order(self._orders, order)
+            write_order(self._orders, order)
         self._order_told = None
 
     def end_run(self, origin: str, first_sequence: i64, count: i64) -> None:
@@ -278,12 +303,14 @@ class Journal:
             out.write(_REASONS[reason])
             out.append(FALSE)
             write_integer(out, prevented_by_order_id)
+        if self.observer is not None:
+            self.observer.order_changed(self, kind, order, reason)
 
     def _tell_unchanged(self, order: Order | bytes) -> None:
         """The order that a command names, and leaves as it is."""
         self._order_told = order
         self._order_at = len(self._out)
-        _write_order(self._out, order)
+        write_order(self._out, order)
 
     def repeated(self, order: Order) -> None:
         """The answer to a repeated submission. It changes nothing, so it takes no sequence number either."""
@@ -296,6 +323,8 @@ class Journal:
         out.append(NIL)
         out.append(TRUE)
         out.append(NIL)
+        if self.observer is not None:
+            self.observer.repeated(self, order)
 
     def traded(self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool) -> None:
         out = self._out
@@ -329,6 +358,8 @@ class Journal:
             self._call_trades.append(self._last_trade(book, maker, taker, price, quantity, in_auction))
         else:
             self._trades.append(TradePlace(book, first, len(out)))
+        if self.observer is not None:
+            self.observer.traded(self, self._last_trade(book, maker, taker, price, quantity, in_auction), maker, taker)
 
     def _last_trade(
         self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool
@@ -431,11 +462,15 @@ class Journal:
         else:
             self._tell_unchanged(order)
         out.append(duplicate)
+        if self.observer is not None:
+            self.observer.refused(self, kind, reason, detail, order, duplicate == TRUE)
 
     # Everything else.
 
     def mass_canceled(self, command: CancelAll, canceled_count: int) -> None:
         self.changed(MASS_CANCELED, *command[:3], canceled_count)
+        if self.observer is not None:
+            self.observer.mass_canceled(self, canceled_count)
 
     def instrument_added(self, book: OrderBook) -> None:
         self._instrument_event(INSTRUMENT_ADDED, book, None)

@@ -9,6 +9,7 @@ keeps everything in lists, which it searches from end to end. It leaves out the 
     naive_records.py     orders, books, and the events
     naive_money.py       assets, balances, fees and transfers
     naive_members.py     API keys and nodes of the cluster
+    naive_sessions.py    sessions, their numbers, names and reports
 
 Each command costs O(orders known) or more, so this is for logs of some thousand commands.
 """
@@ -28,6 +29,7 @@ from raftbook.simulation.oracle.naive_records import (
     content_of,
     refuse_unless,
 )
+from raftbook.simulation.oracle.naive_sessions import NaiveSessions
 from raftbook.simulation.oracle.naive_terms import (
     SIZES,
     judge_instrument,
@@ -35,15 +37,17 @@ from raftbook.simulation.oracle.naive_terms import (
     judge_new_order,
     judge_replaced_order,
 )
-from raftbook.vocabulary import commands
-from raftbook.vocabulary.commands import Command, Entry, NewList, NewOrder
+from raftbook.vocabulary import commands, decode_command
+from raftbook.vocabulary.commands import Command, Entry, LoggedCommand, NewList, NewOrder
 from raftbook.vocabulary.events import (
     AccountEvent,
     AuctionEvent,
+    Event,
     LevelEvent,
     MassCanceled,
     OrderState,
     Rejection,
+    SessionRejection,
     Ticked,
 )
 from raftbook.vocabulary.execution import Execution
@@ -68,6 +72,7 @@ class NaiveExchange(FundedRecords):
         self.money = NaiveMoney(self)
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
+        self.sessions = NaiveSessions(self)
         self._executed: set[tuple[str, int]] = set()  # Every (origin, sequence) there was.
         self._refusals: list[tuple[NewOrder | NewList, Reason, int]] = []
         """Refused orders, why, and until when they are remembered; the oldest first."""
@@ -79,7 +84,7 @@ class NaiveExchange(FundedRecords):
 
         Expired orders go before, the indications of auctions follow.
         """
-        self.log_index = log_index
+        self.log_index, self.event_count = log_index, 0
         self.time = max(self.time, entry.timestamp)
         self._expire()
         executions = self._of_the_entry()
@@ -92,6 +97,10 @@ class NaiveExchange(FundedRecords):
         self._indicate()
         return executions + self._of_the_entry()
 
+    def add_event(self, event: Event) -> None:
+        super().add_event(event)
+        self.sessions.hear(event)
+
     def _of_the_entry(self) -> list[Execution]:
         """The events that no submission caused, if there are any, as an execution."""
         events, self.events = tuple(self.events), []
@@ -99,9 +108,10 @@ class NaiveExchange(FundedRecords):
 
     @property
     def next_expiry(self) -> int | None:
-        """When the first of the live orders expires, or the orders of an account are canceled."""
+        """When next a live order expires, the orders of an account are canceled, or a session is forgotten."""
         times = [order.expire_time for order in self.live()]
         times += [account.cancel_at for account in self.accounts.values()]
+        times += self.sessions.forget_times().values()
         return min((time for time in times if time is not None), default=None)
 
     def _expire(self) -> None:
@@ -112,6 +122,7 @@ class NaiveExchange(FundedRecords):
             if account.cancel_at is not None and account.cancel_at <= self.time:
                 self._cancel_account(account.account, Reason.CANCEL_AFTER)
                 self._change_account(account.account, cancel_at=None)
+        self.sessions.forget_idle()
 
     def _indicate(self) -> None:
         for symbol, book in self.books.items():
@@ -119,18 +130,50 @@ class NaiveExchange(FundedRecords):
                 book.told = auction
                 self.tell_of(symbol, AuctionEvent, EventKind.INDICATIVE_CHANGED, *auction)
 
-    def _execute(self, origin: str, sequence: int, command: Command) -> Execution:
-        command = self._of_this_level(command)
-        accepted = True
+    def _execute(self, origin: str, sequence: int, command: LoggedCommand) -> Execution:
+        if not isinstance(command, commands.SessionCommand):
+            order = self._answer(self._of_this_level(command))
+        elif self.feature_level < 4:
+            order = self._answer(commands.UNKNOWN_TYPE)
+        else:
+            order = self._answer_session(command)
+        events, self.events = tuple(self.events), []
+        accepted = not isinstance(events[0], Rejection | SessionRejection)
+        return Execution(origin, sequence, self.log_index, self.time, accepted, _states(order), events)
+
+    def _answer(self, command: Command) -> NaiveOrder | list[NaiveOrder] | None:
         try:
-            order = self._carry_out(command)
+            order = self._carry_out(command if self.sessions.asked is None else self._as_meant_by_session(command))
             for book in self.books.values():
                 run_queue(self, book)
         except RefusedError as refused:
-            order = self._reject(command, refused)
-            accepted = False
-        events, self.events = tuple(self.events), []
-        return Execution(origin, sequence, self.log_index, self.time, accepted, _states(order), events)
+            return self._reject(command, refused)
+        return order
+
+    def _answer_session(self, command: commands.SessionCommand) -> NaiveOrder | list[NaiveOrder] | None:
+        try:
+            self.sessions.carry_out(command)
+        except RefusedError as refused:
+            self.tell(SessionRejection, EventKind.SESSION_REJECTED, refused.reason)
+            return None
+        if not isinstance(command, commands.SessionRequest):
+            return None
+        inner = decode_command(command.command)
+        is_allowed = isinstance(inner, commands.Malformed) or self.sessions.allows(inner)
+        order = self._answer(inner if is_allowed else commands.NOT_OF_SESSION)
+        self.sessions.asked = None
+        return order
+
+    def _as_meant_by_session(self, command: Command) -> Command:
+        """The command of a request, after the session has checked its names."""
+        if isinstance(command, NewOrder | NewList):
+            self.sessions.refuse_names_in_use(_orders_of(command))
+        elif isinstance(command, commands.CancelOrder | commands.ReplaceOrder):
+            order = self.sessions.named_order(command)
+            self.sessions.check_change(order)
+            assert order is not None
+            return command._replace(order_id=order.order_id, client_order_id=None)
+        return command
 
     def _of_this_level(self, command: Command) -> Command:
         """What the command is at the feature level."""
@@ -206,6 +249,8 @@ class NaiveExchange(FundedRecords):
         order, symbol = refused.order, getattr(command, "symbol", None)
         if isinstance(command, commands.CancelOrder | commands.ReplaceOrder):
             order = self.known(command.account, command.order_id, command.client_order_id)
+            if self.sessions.asked is not None:
+                order = self.sessions.named_order(command)
             symbol = None if order is None else order.command.symbol
         self.tell_of(
             symbol if symbol in self.books else None,

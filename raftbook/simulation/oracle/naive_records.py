@@ -261,7 +261,7 @@ class NaiveBook:
 class NaiveRecords(ABC):
     """`orders` are all known, in order-id order, and `closed` those that are closed, in the order of their closing.
 
-    `events` are those of the execution under way.
+    `events` are those of the execution under way. `event_count` counts those of the entry.
     """
 
     def __init__(self, closed_orders_kept: int, feature_level: int) -> None:
@@ -276,6 +276,7 @@ class NaiveRecords(ABC):
         self.trade_count = 0
         self.arrival_count = 0
         self.events: list[Event] = []
+        self.event_count = 0
         self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
 
     @abstractmethod
@@ -373,9 +374,13 @@ class NaiveRecords(ABC):
 
     # Events.
 
+    def add_event(self, event: Event) -> None:
+        self.events.append(event)
+        self.event_count += 1
+
     def tell(self, event: Callable[..., Event], kind: EventKind, *fields: object, **more: object) -> None:
         """An event that belongs to no instrument."""
-        self.events.append(event(kind, self.log_index, self.time, *fields, **more))
+        self.add_event(event(kind, self.log_index, self.time, *fields, **more))
 
     def tell_of(
         self, symbol: str | None, event: Callable[..., Event], kind: EventKind, *fields: Any, **more: Any
@@ -385,7 +390,7 @@ class NaiveRecords(ABC):
         if symbol is not None and not more.get("duplicate"):
             self.books[symbol].sequence += 1
             sequence = self.books[symbol].sequence
-        self.events.append(event(kind, symbol, sequence, self.log_index, self.time, *fields, **more))
+        self.add_event(event(kind, symbol, sequence, self.log_index, self.time, *fields, **more))
 
     def tell_order(
         self,

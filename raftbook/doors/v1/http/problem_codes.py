@@ -23,12 +23,16 @@ _OF_CANCELED_ORDERS: Final = frozenset(
         Reason.VOLATILITY,
         Reason.CANCEL_AFTER,
         Reason.OCO,
+        Reason.DISCONNECTED,
         Reason.TRAILING,
     }
 )
 """Reasons of events. They never refuse a command."""
 
-REFUSALS: Final = tuple(reason.value for reason in Reason if reason not in _OF_CANCELED_ORDERS)
+_OF_SESSIONS: Final = (Reason.UNKNOWN_SESSION, Reason.STALE_CONNECTION, Reason.WRONG_NUMBER, Reason.TOO_MANY_SESSIONS)
+"""They refuse only commands that nodes make."""
+
+REFUSALS: Final = tuple(one.value for one in Reason if one not in _OF_CANCELED_ORDERS and one not in _OF_SESSIONS)
 
 # For any request.
 ALWAYS: Final[Codes] = {400: ("malformed",), 406: ("not_acceptable",), 500: ("internal_error",)}

@@ -23,6 +23,7 @@ const REASONS = {
   insufficient_funds: "You do not have enough for this order.",
   account_blocked: "This account is blocked. Ask your administrator.",
   cancel_after: "A trading program of this account stopped.",
+  disconnected: "The trading program that entered it lost its connection.",
   price_outside_band: "The price is too far from the last trade. Choose a closer one.",
   too_many_open_orders: "You have too many open orders in this market. Cancel one first.",
   would_trigger: "The last price has already reached the stop price. Choose another one.",

@@ -1,0 +1,339 @@
+"""The commands of FIX sessions. A node makes them for its clients, and the leader for the nodes that have failed.
+
+A command names the connection that it is for. If the session has another one by now, the command does nothing. This
+stops a node that was frozen or cut off, and commands that still waited in an intake.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from raftbook.engine.list_commands import new_list, requests_of
+from raftbook.engine.order_commands import (
+    cancel_all,
+    cancel_order,
+    end_orders,
+    new_order,
+    order_of_same_generation,
+    refuse_change,
+    replace_order,
+)
+from raftbook.engine.sessions.table import forget_time
+from raftbook.engine.state.order import Order
+from raftbook.vocabulary import decode_command
+from raftbook.vocabulary.codes import (
+    CANCEL_ORDER,
+    CANCEL_REJECTED,
+    CANCELED,
+    COMMAND_REJECTED,
+    LIST_REJECTED,
+    NEW_ORDER,
+    NONE,
+    ORDER_REJECTED,
+    REPLACE_ORDER,
+    REPLACE_REJECTED,
+    SESSION_CHANGED,
+    SESSION_FORGOTTEN,
+    SESSION_REJECTED,
+)
+from raftbook.vocabulary.commands import (
+    NOT_OF_SESSION,
+    CancelAll,
+    Malformed,
+    NewList,
+    SessionControl,
+    SessionLogoff,
+    SessionLogon,
+    SessionRefusal,
+    SessionRequest,
+)
+from raftbook.vocabulary.event_bytes import array_head, order_names
+from raftbook.vocabulary.types import MOST_SESSIONS, MOST_SESSIONS_OF_ACCOUNT, Reason, SessionAction
+
+if TYPE_CHECKING:
+    from raftbook.engine.sessions.session import Session
+    from raftbook.engine.sessions.table import Sessions
+    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.state import State
+    from raftbook.vocabulary.commands import SessionCommand, SessionMark
+
+_NAME_IN_USE: Final = "this session has used the name before; give each request a name of its own"
+_NO_SUCH_ORDER: Final = "this session has no such order; name one of its own by its current or its first name"
+_NO_ORDERS: Final = array_head(0)
+
+
+def execute_for_session(state: State, sessions: Sessions, command: SessionCommand) -> Order | bytes | None:
+    """Returns what the command of a request returns."""
+    if isinstance(command, SessionLogon):
+        _logon(state, sessions, command)
+        return None
+    if isinstance(command, SessionControl):
+        _control(state, sessions, command)
+        return None
+    session = sessions.get(command.session_id)
+    if session is None:
+        _reject(state, Reason.UNKNOWN_SESSION)
+    elif session.connected_at is None or session.connection != command.connection:
+        _reject(state, Reason.STALE_CONNECTION)
+    elif isinstance(command, SessionRequest):
+        return _request(state, sessions, session, command)
+    elif isinstance(command, SessionRefusal):
+        session.next_incoming = max(session.next_incoming, command.next_incoming)
+        sessions.add_note(state.journal, session, command.note)
+        _tell(state, sessions, session, SESSION_CHANGED)
+    elif isinstance(command, SessionLogoff):
+        _logoff(state, sessions, session, command)
+    else:
+        _mark(state, sessions, session, command)
+    return None
+
+
+def forget_idle_sessions(state: State, sessions: Sessions) -> None:
+    """Forget those whose time has come, by id. O(1) if there are none."""
+    if sessions.forget_at is not None and sessions.forget_at <= state.journal.time:
+        for session in [*sessions.by_id.values()]:
+            time = forget_time(session)
+            if time is not None and time <= state.journal.time:
+                _forget(state, sessions, session)
+
+
+def _reject(state: State, reason: Reason) -> None:
+    state.journal.changed(SESSION_REJECTED, reason)
+
+
+def _tell(state: State, sessions: Sessions, session: Session, kind: int) -> None:
+    state.journal.changed(kind, session.record())
+    sessions.note_change(state.journal, session)
+
+
+# Connections.
+
+
+def _logon(state: State, sessions: Sessions, command: SessionLogon) -> None:
+    session = sessions.find(command.account, command.suffix, command.session_type)
+    reason = _refusal_of_logon(state, sessions, session, command)
+    if reason is not None:
+        _reject(state, reason)
+        return
+    if session is None:
+        session = sessions.create(state, command.account, command.suffix, command.session_type)
+    elif command.next_outgoing is not None:
+        session.outbox.mark(command.next_outgoing, False)
+        session.ended_orderly = True
+    elif session.connected_at is not None:
+        _end_connection(state, sessions, session, None, False)
+    if command.resets:
+        session.reset()
+    session.connection = command.connection + 1
+    session.connected_at = command.origin
+    session.ticket = command.ticket
+    session.cancel_on_disconnect = command.cancel_on_disconnect
+    sessions.note_idleness(state.journal, session)
+    _tell(state, sessions, session, SESSION_CHANGED)
+
+
+def _refusal_of_logon(
+    state: State, sessions: Sessions, session: Session | None, command: SessionLogon
+) -> Reason | None:
+    if state.is_late(command.not_after):
+        return Reason.SUBMISSION_EXPIRED
+    if command.connection != (0 if session is None else session.connection):
+        return Reason.STALE_CONNECTION
+    if command.next_outgoing is not None:
+        if session is None or not session.is_held_by(command.origin, command.ticket):
+            return Reason.STALE_CONNECTION
+        return None if session.outbox.allows(command.next_outgoing) else Reason.WRONG_NUMBER
+    of_account = sessions.by_account.get(command.account, [])
+    is_full = len(sessions.by_id) >= MOST_SESSIONS or len(of_account) >= MOST_SESSIONS_OF_ACCOUNT
+    return Reason.TOO_MANY_SESSIONS if session is None and is_full else None
+
+
+def _mark(state: State, sessions: Sessions, session: Session, command: SessionMark) -> None:
+    if not session.outbox.allows(command.next_outgoing):
+        _reject(state, Reason.WRONG_NUMBER)
+        return
+    session.next_incoming = max(session.next_incoming, command.next_incoming)
+    session.outbox.mark(command.next_outgoing, command.sends_reports)
+    _tell(state, sessions, session, SESSION_CHANGED)
+
+
+def _logoff(state: State, sessions: Sessions, session: Session, command: SessionLogoff) -> None:
+    if command.next_outgoing is not None and not session.outbox.allows(command.next_outgoing):
+        _reject(state, Reason.WRONG_NUMBER)
+        return
+    session.next_incoming = max(session.next_incoming, command.next_incoming or 1)
+    _end_connection(state, sessions, session, command.next_outgoing, command.is_orderly)
+    _tell(state, sessions, session, SESSION_CHANGED)
+
+
+def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
+    session = sessions.get(command.session_id)
+    if state.is_late(command.not_after):
+        _reject(state, Reason.SUBMISSION_EXPIRED)
+        return
+    if session is None:
+        _reject(state, Reason.UNKNOWN_SESSION)
+        return
+    if session.connected_at is not None:
+        _end_connection(state, sessions, session, None, False)
+    if command.action == SessionAction.FORGET:
+        _forget(state, sessions, session)
+        return
+    if command.action == SessionAction.RESET:
+        session.reset()
+    _tell(state, sessions, session, SESSION_CHANGED)
+
+
+def _end_connection(
+    state: State, sessions: Sessions, session: Session, next_outgoing: int | None, is_orderly: bool
+) -> None:
+    """Without `next_outgoing`, the node may have sent all that its last mark allows. O(the account's live orders)."""
+    session.outbox.mark(next_outgoing or session.outbox.limit, False)
+    session.connection += 1
+    session.connected_at = None
+    session.ticket = None
+    session.ended_orderly = is_orderly
+    if session.cancel_on_disconnect:
+        session.cancel_on_disconnect = False
+        of_account = state.registry.open_orders(session.account)
+        own = [order for order in of_account if sessions.owners.get(order.order_id) is session]
+        end_orders(state, own, CANCELED, Reason.DISCONNECTED)
+    sessions.note_idleness(state.journal, session)
+
+
+def _forget(state: State, sessions: Sessions, session: Session) -> None:
+    sessions.remove(state, session)
+    _tell(state, sessions, session, SESSION_FORGOTTEN)
+
+
+# Requests.
+
+
+def _request(state: State, sessions: Sessions, session: Session, command: SessionRequest) -> Order | bytes | None:
+    """It costs what its command costs, and O(sessions of the account) for each report."""
+    if command.next_incoming <= session.next_incoming:
+        _reject(state, Reason.WRONG_NUMBER)
+        return None
+    session.next_incoming = command.next_incoming
+    sessions.begin_request(session, command.command, command.name)
+    named = _carry_out(state, sessions, session, command)
+    sessions.end_request()
+    return named
+
+
+def _carry_out(state: State, sessions: Sessions, session: Session, command: SessionRequest) -> Order | bytes | None:
+    request, raw = state.request, command.command
+    try:
+        number = request.read(raw, 0, len(raw), None)
+    except (ValueError, IndexError):
+        fault = decode_command(raw, state.feature_level)
+        assert isinstance(fault, Malformed), f"a valid command was refused: {fault}"
+        _refuse_malformed(state, fault)
+        return None
+    if number in (NEW_ORDER, CANCEL_ORDER, REPLACE_ORDER):
+        if not _may_act_for(session, request.account):
+            _refuse_malformed(state, NOT_OF_SESSION)
+            return None
+        if number == NEW_ORDER:
+            return _new_order(state, session, request)
+        return _change_order(state, sessions, session, command, number == CANCEL_ORDER)
+    inner = request.command()
+    if isinstance(inner, NewList) and _may_act_for(session, inner.account):
+        return _new_list(state, session, inner)
+    if isinstance(inner, CancelAll) and _may_act_for(session, inner.account):
+        state.refusal = CANCEL_REJECTED
+        if state.is_late(inner.not_after):
+            state.refuse(Reason.SUBMISSION_EXPIRED, None, state.books.get(inner.symbol or ""))
+        else:
+            cancel_all(state, inner)
+    else:
+        _refuse_malformed(state, inner if isinstance(inner, Malformed) else NOT_OF_SESSION)
+    return None
+
+
+def _may_act_for(session: Session, account: str) -> bool:
+    return account == session.account and not session.is_drop_copy
+
+
+def _refuse_malformed(state: State, fault: Malformed) -> None:
+    state.request.original = fault
+    state.journal.refused(COMMAND_REJECTED, state.request, Reason.MALFORMED, fault.detail, None, None)
+
+
+def _other_order(state: State, session: Session, new: Request) -> int:
+    """The id of the order that has the new order's name, or NONE. Rule 12 judges a client order id that it knows."""
+    order_id = session.names.get(new.client_order_id.decode())
+    if order_id is None:
+        return NONE
+    known = order_of_same_generation(state, new)
+    return NONE if known is not None and known.order_id == order_id else order_id
+
+
+def _new_order(state: State, session: Session, request: Request) -> Order | bytes | None:
+    order_id = _other_order(state, session, request)
+    if order_id == NONE:
+        return new_order(state, request)
+    other = state.registry.orders.get(order_id)
+    state.journal.refused(ORDER_REJECTED, request, Reason.DUPLICATE_CLIENT_ORDER_ID, _NAME_IN_USE, request.book, other)
+    return other
+
+
+def _new_list(state: State, session: Session, command: NewList) -> bytes:
+    for new in requests_of(state, command):
+        order_id = _other_order(state, session, new)
+        if order_id != NONE:
+            other = state.registry.orders.get(order_id)
+            detail = f"order {new.place + 1} ({new.client_order_id.decode()}): {_NAME_IN_USE}"
+            state.journal.refused(
+                LIST_REJECTED, state.request, Reason.DUPLICATE_CLIENT_ORDER_ID, detail, new.book, other
+            )
+            return _NO_ORDERS
+    return new_list(state, command)
+
+
+def _change_order(
+    state: State, sessions: Sessions, session: Session, command: SessionRequest, is_cancel: bool
+) -> Order | bytes | None:
+    request = state.request
+    kind = CANCEL_REJECTED if is_cancel else REPLACE_REJECTED
+    known = _named_order(state, session, request)
+    if command.name is not None and command.name in session.names:
+        return refuse_change(state, kind, Reason.DUPLICATE_CLIENT_ORDER_ID, known, _NAME_IN_USE)
+    if known is None:
+        return refuse_change(state, kind, Reason.UNKNOWN_ORDER, None, _NO_SUCH_ORDER)
+    if isinstance(known, Order):
+        field = _other_field(command, known)
+        if field is not None:
+            detail = f"the order has another {field}, which cannot change; cancel it, and enter a new one"
+            return refuse_change(state, kind, Reason.INVALID_ORDER, known, detail)
+        sessions.to_rename = known.order_id
+    request.known_order = known
+    return cancel_order(state, request) if is_cancel else replace_order(state, request)
+
+
+def _named_order(state: State, session: Session, request: Request) -> Order | bytes | None:
+    """The session's order that a cancel or replace names: by its id, its current name or its first name."""
+    name = request.client_order_id.decode()
+    order_id: int = request.order_id
+    if name:
+        order_id = session.names.get(name, NONE)
+    known = state.registry.orders.get(order_id)
+    if known is None or order_id not in session.current:
+        return None
+    if not name or name == session.current[order_id]:
+        return known
+    first_name = known.client_order_id if isinstance(known, Order) else order_names(known)[1]
+    return known if first_name == request.client_order_id else None
+
+
+def _other_field(command: SessionRequest, order: Order) -> str | None:
+    """A field that the request names, and in which the order differs."""
+    if command.symbol is not None and command.symbol != order.symbol:
+        return "symbol"
+    if command.side is not None and int(command.side) != order.side:
+        return "side"
+    if command.order_type is not None and int(command.order_type) != order.order_type:
+        return "type"
+    if command.time_in_force is not None and int(command.time_in_force) != order.time_in_force:
+        return "time in force"
+    return None

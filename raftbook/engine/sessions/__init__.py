@@ -1,0 +1,1 @@
+"""The replicated state of FIX sessions: numbers, names and reports, and no FIX text. SEMANTICS.md has the rules."""

@@ -1,0 +1,124 @@
+"""The latest reports of a session, and the outgoing numbers that they had.
+
+Reports count from 1, and never begin anew. The node's own messages, such as heartbeats, share the outgoing numbers with
+them, but are not in the log. The node logs a *mark* before it changes from one kind to the other. So every node knows
+which report had which number.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import deque
+from typing import TYPE_CHECKING, final
+
+from raftbook.vocabulary.event_bytes import decode_report
+from raftbook.vocabulary.types import MOST_OWN_MESSAGES
+
+if TYPE_CHECKING:
+    from raftbook.vocabulary.events import SessionReport
+
+
+@final
+class Outbox:
+    """`reports` has those from `first` to before `end`, as bytes.
+
+    The last mark says that from the outgoing number `mark_number` on come reports (`sends_reports`), or own messages.
+    `mark_report` is the next report after it. Without a connection, these two are what the next connection begins with.
+
+    `spans` has what earlier marks said about the reports that are kept: the outgoing number of a report, its number
+    here, and how many had consecutive numbers from there. `lost_below` is the number after the last span that was
+    dropped.
+    """
+
+    __slots__ = ("first", "lost_below", "mark_number", "mark_report", "reports", "sends_reports", "spans")
+
+    def __init__(self) -> None:
+        self.reports: deque[bytes] = deque()
+        self.first = 1
+        self.mark_number = 1
+        self.mark_report = 1
+        self.sends_reports = False
+        self.spans: deque[tuple[int, int, int]] = deque()
+        self.lost_below = 1
+
+    # What a door reads.
+
+    @property
+    def end(self) -> int:
+        """The number that the next new report gets."""
+        return self.first + len(self.reports)
+
+    @property
+    def limit(self) -> int:
+        """The last mark allows the outgoing numbers below this one."""
+        return self.mark_number + (self.end - self.mark_report if self.sends_reports else MOST_OWN_MESSAGES)
+
+    def report(self, report_number: int) -> SessionReport | None:
+        """None if it is no longer kept, or does not exist yet."""
+        if not self.first <= report_number < self.end:
+            return None
+        return decode_report(self.reports[report_number - self.first])
+
+    def numbered_from(self, number: int) -> tuple[int, int] | None:
+        """The first report whose outgoing number is `number` or higher, as (outgoing number, report number).
+
+        The numbers in between were own messages. Under a mark for reports, this includes those that are not sent yet.
+        The answer holds only from `first_resendable` on. O(log marks).
+        """
+        spans = self.spans
+        at = bisect_left(spans, (number, 0, 0))
+        if at > 0 and number < spans[at - 1][0] + spans[at - 1][2]:
+            at -= 1
+        if at < len(spans):
+            first_number, first_report, _ = spans[at]
+        elif self.sends_reports and max(number, self.mark_number) < self.limit:
+            first_number, first_report = self.mark_number, self.mark_report
+        else:
+            return None
+        skipped = max(0, number - first_number)
+        return first_number + skipped, first_report + skipped
+
+    @property
+    def first_resendable(self) -> int:
+        """The lowest outgoing number from which on all numbered reports are kept."""
+        if self.spans:
+            number, report, _ = self.spans[0]
+        elif self.sends_reports:
+            number, report = self.mark_number, self.mark_report
+        else:
+            return self.lost_below
+        return number + self.first - report if report < self.first else self.lost_below
+
+    # What changes it.
+
+    def allows(self, next_outgoing: int) -> bool:
+        """Whether a node can have come to this number since the last mark."""
+        return self.mark_number <= next_outgoing <= self.limit
+
+    def mark(self, next_outgoing: int, sends_reports: bool) -> None:
+        """The last mark ends before this number, which it `allows`."""
+        count = next_outgoing - self.mark_number
+        if self.sends_reports and count > 0:
+            self.spans.append((self.mark_number, self.mark_report, count))
+            self.mark_report += count
+            self._drop_spans()
+        self.mark_number = next_outgoing
+        self.sends_reports = sends_reports
+
+    def reset(self) -> None:
+        """Begin at 1 again. The reports without a number follow, unless one of them is lost. Call `mark` before."""
+        self.spans.clear()
+        self.mark_number = self.lost_below = 1
+        if self.mark_report < self.first:
+            self.mark_report = self.end
+
+    def drop_oldest(self) -> None:
+        self.reports.popleft()
+        self.first += 1
+        self._drop_spans()
+
+    def _drop_spans(self) -> None:
+        spans = self.spans
+        while spans and spans[0][1] + spans[0][2] <= self.first:
+            number, _, count = spans.popleft()
+            self.lost_below = number + count

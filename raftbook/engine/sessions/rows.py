@@ -1,0 +1,85 @@
+"""Sessions in a snapshot. vocabulary/snapshot_rows.py declares the shape, and invariants.py checks what is restored."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raftbook.engine.sessions.session import Session
+from raftbook.engine.state.order import Order
+from raftbook.vocabulary.snapshot_rows import SessionRow, plain, read_row
+from raftbook.vocabulary.turns import let_others_run
+
+if TYPE_CHECKING:
+    from raftbook.engine.sessions.table import Sessions
+    from raftbook.engine.state.state import State
+    from raftbook.vocabulary.snapshot_rows import PlainValue
+
+
+def rows_of_sessions(sessions: Sessions) -> list[PlainValue]:
+    """O(reports, and names log names)."""
+    return [_row_of(session) for session in sessions.by_id.values()]
+
+
+def _row_of(session: Session) -> list[PlainValue]:
+    outbox = session.outbox
+    reports: list[PlainValue] = [*outbox.reports]
+    return [
+        plain(session.record()),
+        reports,
+        plain([*outbox.spans]),
+        outbox.lost_below,
+        plain(sorted(session.current.items())),
+        [[report, name, session.names[name]] for report, name in session.retired],
+    ]
+
+
+def restore_sessions(state: State, sessions: Sessions, last_id: int, rows: list[object]) -> None:
+    """Call this after the orders are restored. Raises ValueError for what no snapshot has."""
+    restored = [_session_of(state, sessions, read_row(SessionRow, fields)) for fields in rows]
+    report_count = sum(len(session.outbox.reports) for session in restored)
+    for session in restored:
+        if session.session_id <= sessions.last_id:
+            raise ValueError("snapshot: sessions must be sorted by id, each once")
+        sessions.last_id = session.session_id
+        sessions.add(state, session)
+    if report_count != sum(len(session.outbox.reports) for session in restored):
+        raise ValueError("snapshot: a session has more reports than it may keep")
+    sessions.last_id = last_id
+    sessions.find_forget_time()
+
+
+def _session_of(state: State, sessions: Sessions, row: SessionRow) -> Session:
+    record = row.record
+    session = Session(record.session_id, record.account, record.suffix, record.session_type)
+    session.connection = record.connection
+    session.connected_at = record.connected_at
+    session.ticket = record.ticket
+    session.cancel_on_disconnect = record.cancel_on_disconnect
+    session.ended_orderly = record.ended_orderly
+    session.next_incoming = record.next_incoming
+    session.open_orders = record.open_orders
+    session.idle_since = record.idle_since
+    outbox = session.outbox
+    outbox.reports.extend(row.reports)
+    outbox.first = record.report_count + 1 - len(row.reports)
+    outbox.mark_number = record.mark_number
+    outbox.mark_report = record.mark_report
+    outbox.sends_reports = record.sends_reports
+    outbox.spans.extend(row.spans)
+    outbox.lost_below = row.lost_below
+    previous_id = 0
+    for order_id, name in row.current:
+        let_others_run()
+        if order_id <= previous_id:
+            raise ValueError(f"snapshot: the orders of session {record.session_id} must be sorted by id, each once")
+        previous_id = order_id
+        session.give_name(order_id, name)
+        order = state.registry.orders.get(order_id)
+        if isinstance(order, Order):
+            sessions.owners[order_id] = session
+            session.names[order.client_order_id.decode()] = order_id
+    for report, name, order_id in row.retired:
+        let_others_run()
+        session.retired.append((report, name))
+        session.names[name] = order_id
+    return session

@@ -1,0 +1,112 @@
+"""One session: its connection, its incoming number, and the names of its orders."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import final
+
+from raftbook.engine.sessions.outbox import Outbox
+from raftbook.vocabulary.records import SessionRecord
+from raftbook.vocabulary.types import SessionType
+
+
+@final
+class Session:
+    """SessionRecord describes most attributes. Only the engine changes them.
+
+    `names` has the order id of each name that the session remembers, and `current` the current name of each of these
+    orders. A name that no live order answers to is `retired`: it is forgotten with the report whose number it has.
+    """
+
+    __slots__ = (
+        "account",
+        "cancel_on_disconnect",
+        "connected_at",
+        "connection",
+        "current",
+        "ended_orderly",
+        "idle_since",
+        "is_drop_copy",
+        "names",
+        "next_incoming",
+        "open_orders",
+        "outbox",
+        "retired",
+        "session_id",
+        "session_type",
+        "suffix",
+        "ticket",
+    )
+
+    def __init__(self, session_id: int, account: str, suffix: str | None, session_type: SessionType) -> None:
+        self.session_id = session_id
+        self.account = account
+        self.suffix = suffix
+        self.session_type = session_type
+        self.is_drop_copy = session_type is SessionType.DROP_COPY
+        self.connection = 0
+        self.connected_at: str | None = None
+        self.ticket: int | None = None
+        self.cancel_on_disconnect = False
+        self.ended_orderly = True
+        self.next_incoming = 1
+        self.open_orders = 0
+        self.idle_since: int | None = None
+        self.outbox = Outbox()
+        self.names: dict[str, int] = {}
+        self.current: dict[int, str] = {}
+        self.retired: deque[tuple[int, str]] = deque()
+
+    # What a door reads.
+
+    def is_held_by(self, origin: str, ticket: int) -> bool:
+        """Whether this socket of this node has the connection."""
+        return self.connected_at == origin and self.ticket == ticket
+
+    def record(self) -> SessionRecord:
+        """The session as it stands, for events and for people. O(1)."""
+        outbox = self.outbox
+        return SessionRecord(
+            self.session_id,
+            self.account,
+            self.suffix,
+            self.session_type,
+            self.connection,
+            self.connected_at,
+            self.ticket,
+            self.cancel_on_disconnect,
+            self.ended_orderly,
+            self.next_incoming,
+            outbox.mark_number,
+            outbox.mark_report,
+            outbox.sends_reports,
+            outbox.end - 1,
+            self.open_orders,
+            self.idle_since,
+        )
+
+    # What changes it.
+
+    def give_name(self, order_id: int, name: str) -> None:
+        self.names[name] = order_id
+        self.current[order_id] = name
+
+    def retire(self, name: str) -> None:
+        """Remember the name for as long as the next report is kept."""
+        self.retired.append((self.outbox.end, name))
+
+    def keep_at_most(self, most_reports: int) -> None:
+        """Drop the oldest reports, and the names that are retired with them. O(1) for each."""
+        outbox, retired = self.outbox, self.retired
+        while len(outbox.reports) > most_reports:
+            outbox.drop_oldest()
+        while retired and retired[0][0] < outbox.first:
+            name = retired.popleft()[1]
+            order_id = self.names.pop(name)
+            if self.current.get(order_id) == name:
+                del self.current[order_id]
+
+    def reset(self) -> None:
+        self.outbox.reset()
+        self.next_incoming = 1
+        self.ended_orderly = True
