@@ -75,6 +75,9 @@ COMPILED: Final = (
     "raftbook/doors/binance/handlers/orders.py",
     "raftbook/doors/binance/http_api.py",
     "raftbook/doors/binance/ws_requests.py",
+    # The same over FIX.
+    "raftbook/doors/fix/protocol/codec.py",
+    "raftbook/doors/fix/protocol/tags.py",
     # What decides about each entry of the log. The simulator runs it compiled too.
     "raftbook/member/clocks.py",
     "raftbook/member/cluster_identity.py",

@@ -95,6 +95,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "node": Place("cli.commands.operating.node", is_group=True),
         "gateway": Place("cli.commands.operating.gateway", is_group=True),
         "account": Place("cli.commands.operating.account", is_group=True),
+        "fix": Place("cli.commands.operating.fix", is_group=True),
         "certs": Place("cli.commands.operating.certs", is_group=True),
         "cluster": Place("cli.commands.operating.cluster", "cluster_app", is_group=True),
         "instrument": Place("cli.commands.trading.market", "instrument_app", is_group=True),

@@ -38,6 +38,10 @@ class ListenAddress(NamedTuple):
         return cls(*address, "clients", f"api_address of node {node_id}", f"node {node_id}")
 
     @classmethod
+    def for_fix(cls, node_id: str, address: tuple[str, int]) -> ListenAddress:
+        return cls(*address, "FIX clients", f"fix_address of node {node_id}", f"node {node_id}")
+
+    @classmethod
     def for_gateway(cls, address: tuple[str, int]) -> ListenAddress:
         return cls(*address, "clients", "--listen", "a gateway")
 

@@ -38,6 +38,7 @@ PURE = {
     "raftbook.order_files": ("msgspec", "python_calamine", "xlrd"),
     "raftbook.state_machine": ("librt",),
     "raftbook.feed": ("msgspec",),
+    "raftbook.doors.fix.protocol": ("msgspec",),
     "raftbook.security.signing": ("cryptography",),
     "raftbook.sharding.shard_map": ("msgspec",),
 }
@@ -47,8 +48,11 @@ KEPT_APART = (
     # A program that only trades must not load a node.
     ("raftbook.client", ("raftbook.replication", "raftbook.member", "raftbook.node", "raftbook.config")),
     ("raftbook.simulation", ("raftbook.node", "raftbook.server", "raftbook.desk")),
-    ("raftbook.doors.v1", ("raftbook.doors.binance",)),
-    ("raftbook.doors.binance", ("raftbook.doors.v1",)),
+    ("raftbook.doors.v1", ("raftbook.doors.binance", "raftbook.doors.fix")),
+    ("raftbook.doors.binance", ("raftbook.doors.v1", "raftbook.doors.fix")),
+    ("raftbook.doors.fix", ("raftbook.doors.v1", "raftbook.doors.binance")),
+    # The simulator drives it too.
+    ("raftbook.doors.fix.protocol", ("raftbook.node", "raftbook.server", "raftbook.desk")),
     (STOCK_NODE, PACKAGES),
 )
 """Imports that the order of the folders would allow."""

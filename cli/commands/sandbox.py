@@ -75,6 +75,7 @@ def welcome(announcement: Mapping[str, Any], symbols: Collection[str]) -> str:
     elsewhere = "" if url == DEFAULT_URL else f"export RAFTBOOK_URL={url}; "
     return f"""The sandbox is open: {", ".join(symbols)}, with seed {announcement["seed"]}.
 The page, /v1 and Binance's API are at {", ".join(announcement["urls"])}
+FIX 4.4 is at {", ".join(announcement["fix_addresses"])}
 Any API key works, and gets play money. To point ccxt at it:
 
     exchange = ccxt.binance({{"apiKey": "bot", "secret": "any", "options": {_python(CCXT_OPTIONS)}}})

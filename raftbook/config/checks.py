@@ -108,7 +108,9 @@ def check_nodes(nodes: Sequence[tuple[NodeConfig, Table]], security: SecurityCon
     for number, (node, table) in enumerate(nodes):
         if any(node.id == other.id for other, _ in nodes[:number]):
             raise ConfigError(f"{table.where('id')}: {node.id!r} is used more than once; give each its own id")
-        for key, text in (("peer_address", node.peer_address), ("api_address", node.api_address)):
+        for key in ("peer_address", "api_address", "fix_address"):
+            if (text := getattr(node, key)) is None:
+                continue
             address = _checked_address(text, security, table.where(key))
             if address in taken:
                 raise ConfigError(f"{table.where(key)}: {text} is also the {taken[address]}; give each its own port")

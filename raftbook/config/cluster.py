@@ -84,6 +84,8 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     ]
     peer_address: Annotated[str, Meta(examples=["127.0.0.1:7101"])]
     api_address: Annotated[str, Meta(examples=["127.0.0.1:8101"])]
+    fix_address: Annotated[str | None, Meta(description="HOST:PORT", examples=["127.0.0.1:9101"])] = None
+    """Where FIX clients connect, if `[fix]` is enabled. It has the same TLS and certificates as `api_address`."""
     joins: bool = False
     """With `true`, the node joins a running cluster. It waits until it is added, and never founds one."""
 
@@ -94,6 +96,11 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     @property
     def api(self) -> Address:
         return parse_address(self.api_address)
+
+    @property
+    def client_hosts(self) -> list[str]:
+        """The hosts at which clients reach it."""
+        return [parse_address(text).host for text in (self.api_address, self.fix_address) if text is not None]
 
     def to_command(self) -> AddNode:
         """The node as a founder of its cluster, with a vote."""
@@ -202,6 +209,18 @@ class BinanceConfig(Struct, frozen=True, kw_only=True):
     strict: bool = False
 
 
+class FixConfig(Struct, frozen=True, kw_only=True):
+    """A FIX 4.4 acceptor, on each node that has a `fix_address`."""
+
+    enabled: bool = False
+    comp_id: Annotated[str, Meta(pattern=r"^[A-Za-z0-9._-]{1,32}\Z", description="1 to 32 of A-Z a-z 0-9 . _ -")] = (
+        "RAFTBOOK"
+    )
+    """The TargetCompID for trading. Drop copies add `-DC`, and market data `-MD`. It must be the same on all nodes."""
+    max_resent_age_s: Annotated[float, Meta(ge=0, le=86_400)] = 30.0
+    """A resent order or replace is refused with `submission_expired` if it was first sent longer ago than this."""
+
+
 class RaftConfig(Struct, frozen=True, kw_only=True):
     """The times for electing a leader, in seconds.
 
@@ -301,6 +320,7 @@ class Config(Struct, frozen=True, kw_only=True):
     limits: LimitsConfig = LimitsConfig()
     history: HistoryConfig = HistoryConfig()
     binance: BinanceConfig = BinanceConfig()
+    fix: FixConfig = FixConfig()
     raft: RaftConfig = RaftConfig()
     security: SecurityConfig = SecurityConfig()
 
@@ -335,11 +355,16 @@ class Config(Struct, frozen=True, kw_only=True):
     def _limit(self, configured: int | None, default: int) -> int:
         if configured is not None:
             return configured
-        return 0 if all(is_loopback(node.api.host) for node in self.nodes) else default
+        return 0 if all(is_loopback(host) for node in self.nodes for host in node.client_hosts) else default
 
     def url(self, node_id: str) -> str:
         """The URL of that node for clients."""
         return f"{'https' if self.security.has_tls else 'http'}://{self.node(node_id).api_address}"
+
+    def fix_address(self, node_id: str) -> Address | None:
+        """Where that node accepts FIX clients, or None if it does not."""
+        text = self.node(node_id).fix_address
+        return parse_address(text) if self.fix.enabled and text is not None else None
 
     def node_folder(self, node_id: str, data_dir: str | Path | None = None) -> Path:
         """The folder of that node's files. `data_dir` overrides the configured one."""

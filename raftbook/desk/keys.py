@@ -32,6 +32,7 @@ class Keys:
         self._authenticator = Authenticator(service.origin, self.find)
         self.current = self._authenticator.current
         self.of_token = self._authenticator.check_token
+        self.of_fix_password = self._authenticator.check_fix_password
         self._holders: weakref.WeakSet[KeyHolder] = weakref.WeakSet()
         self._known: tuple[ApiKeys, int] | None = None
         service.listen_to_feed(self._tell_holders, self._have_changed)

@@ -56,6 +56,21 @@ class NodeDesk(Desk):
     def check_not_draining(self) -> None:
         check_not_draining(self._service)
 
+    @property
+    def is_ready(self) -> bool:
+        """Whether the node has a leader, and has caught up with it."""
+        return self._service.ready
+
+    @property
+    def trouble(self) -> str | None:
+        """Why clients should go to another node. An election is no such reason."""
+        service = self._service
+        if service.draining:
+            return "the node stops"
+        if service.storage_full:
+            return "the disk of the node is full"
+        return None if service.stale_since is None else "the node is cut off from the majority"
+
     async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
         """Waits until the state has this log index, or all that was ordered before the call."""
         if at_least is not None and self._service.state.index < at_least:

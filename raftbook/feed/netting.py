@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from raftbook.market_data import LevelChange, MarketUpdate, OrderChange
@@ -37,6 +38,15 @@ def update_of(touched: Touched, before: Touched | None, log_index: int, timestam
         status=TradingStatus(touched.phase) if has_status else None,
         indication=None if touched.indication == indication else touched.indication,
     )
+
+
+def quantities_before(entries: Iterable[bytes]) -> dict[int, int]:
+    """By rank, what each level showed before the changes of these entries. It has only levels that they touch."""
+    before: dict[int, int] = {}
+    for changes in entries:
+        for _, rank, _, change, quantity, _ in QUEUE_CHANGE.iter_unpack(changes):
+            before.setdefault(rank, quantity - change)
+    return before
 
 
 def net_changes(changes: bytes) -> tuple[tuple[OrderChange, ...], tuple[LevelChange, ...]]:

@@ -46,6 +46,10 @@ class FeedUpdate:
     def is_made(self) -> bool:
         return self._update is not None
 
+    @property
+    def changes_status(self) -> bool:
+        return self._before is None or self._before.phase != self.touched.phase
+
     def make(self) -> MarketUpdate:
         self._update = update_of(self.touched, self._before, *self._log_time)
         return self._update

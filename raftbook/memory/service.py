@@ -47,7 +47,7 @@ class MemoryService:
     foreign_nodes: Mapping[str, str] = MappingProxyType({})
     next_vote = ""
     stale_since = None
-    draining = False
+    draining = storage_full = False
     has_joined = ready = reaches_majority = True
 
     def __init__(self, config: Config, start_ns: int) -> None:

@@ -362,6 +362,10 @@ class NodeService:
         return not self.draining and self._member.is_ready
 
     @property
+    def storage_full(self) -> bool:
+        return self._member.storage_full
+
+    @property
     def has_joined(self) -> bool:
         """Whether this node takes what clients enter, or says at once that it does not; else `wait_joined`."""
         return self._has_joined or self._member.storage_full

@@ -26,7 +26,7 @@ from raftbook.node.event_log import log_assets
 from raftbook.node.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.node.service import NodeService
 from raftbook.offline.node_folder import refuse_backup
-from raftbook.process.node_app import server_of
+from raftbook.process.node_app import open_fix_door, server_of
 from raftbook.process.running import (
     EXIT_DONE,
     load_tls,
@@ -74,12 +74,15 @@ def run(
     check_founding_admin(config, node_id)
     if config.security.has_tls and config.security.ca_key_file is not None:
         authority_of(config.security)  # Its faults are told now, and not when a machine wants to join.
-    tls = load_tls(config.security, node_id, [node.api.host])
+    fix_address = config.fix_address(node_id)
+    tls = load_tls(config.security, node_id, [node.api.host] if fix_address is None else node.client_hosts)
     raise_descriptor_limit()
     with contextlib.ExitStack() as opened:
         # Before the folder, which a node that cannot listen must leave as it is.
         api_listener = opened.enter_context(ListenAddress.for_clients(node_id, node.api).bind())
         peer_listener = opened.enter_context(ListenAddress.for_peers(node_id, node.peer).bind())
+        if fix_address is not None:
+            ListenAddress.for_fix(node_id, fix_address).bind().close()  # Its door listens only while the node is ready.
         tune_garbage_collector()
         with without_looks():
             folder = StorageFolder.open(
@@ -173,12 +176,14 @@ async def _serve(
         loop.add_signal_handler(signal.SIGHUP, reload_tls, tls)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     serving = asyncio.create_task(server.serve(sockets=[api_listener]), name="http")
+    fix_door = open_fix_door(server.server_state.app, server, node_id)
     _log.info(
         "node started",
         cluster=config.cluster.name,
         cluster_id=service.cluster_id,
         peer_address=node.peer_address,
         api_address=node.api_address,
+        **({} if fix_door is None else {"fix_address": node.fix_address}),
         page=f"{config.url(node_id)}/",
         tls=tls is not None,
         applied_index=service.state.index,
@@ -188,6 +193,8 @@ async def _serve(
     stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")
     await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
     _log.info("node drains")
+    if fix_door is not None:
+        fix_door.stop()
     await service.hand_over(timeout_s=HAND_OVER_S)
     server.should_exit = True
     await serving

@@ -6,11 +6,15 @@ import ssl
 from collections.abc import Callable, Iterable
 from functools import partial
 
+from starlette.types import ASGIApp
+
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.desk.service import Node
 from raftbook.doors.binance.door import binance_door
 from raftbook.doors.callers import admit
+from raftbook.doors.fix.door import FixDoor
 from raftbook.doors.v1.door import door_of_node
+from raftbook.listening import ListenAddress
 from raftbook.server.entrance import Door, Entrance
 from raftbook.server.figures import RequestCounts, ServerFigures
 from raftbook.server.origins import AllowedOrigins
@@ -30,6 +34,17 @@ class NodeApp(Entrance):
         own_address = config.node(service.node_id).api_address
         origins = AllowedOrigins(lambda: service.nodes.api_addresses, own_address, config.security.allowed_origins)
         super().__init__(doors, partial(admit, desk), origins, counts, config.security.trusted_proxies)
+
+
+def open_fix_door(app: ASGIApp, server: BoundedServer, node_id: str) -> FixDoor | None:
+    """Starts the FIX door of a NodeApp, if its node has one. The caller stops it."""
+    assert isinstance(app, NodeApp)
+    address = app.desk.reads.config.fix_address(node_id)
+    if address is None:
+        return None
+    door = FixDoor(app.desk, server, ListenAddress.for_fix(node_id, address).bind)
+    door.start()
+    return door
 
 
 def server_of(service: Node, tls: ssl.SSLContext | None = None) -> BoundedServer:

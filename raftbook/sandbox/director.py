@@ -108,7 +108,8 @@ class Director:
 
     def announcement(self) -> dict[str, Any]:
         urls = [*self.urls.values()]
-        return {"url": urls[0], "urls": urls, "seed": self.plan.seed}
+        fix = [node.fix_address for node in self.plan.config.nodes]
+        return {"url": urls[0], "urls": urls, "fix_address": fix[0], "fix_addresses": fix, "seed": self.plan.seed}
 
     async def describe(self) -> dict[str, object]:
         reports = await self._nodes.call_all("report")

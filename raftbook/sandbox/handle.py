@@ -123,6 +123,15 @@ class Sandbox:
         return list(self._announced("urls"))
 
     @property
+    def fix_address(self) -> str:
+        """Where the first node accepts FIX clients, such as `127.0.0.1:9101`."""
+        return str(self._announced("fix_address"))
+
+    @property
+    def fix_addresses(self) -> list[str]:
+        return list(self._announced("fix_addresses"))
+
+    @property
     def seed(self) -> int:
         return int(self._announced("seed"))
 

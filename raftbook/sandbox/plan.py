@@ -16,6 +16,7 @@ from raftbook.config.cluster import (
     ClusterConfig,
     Config,
     Durability,
+    FixConfig,
     LimitsConfig,
     NodeConfig,
 )
@@ -46,6 +47,8 @@ _LEAST_TICKS: Final = 10
 _RESERVE_BYTES: Final = 1 << 20
 """The disk reserve of a node. It is small, since each reset allocates it again."""
 _HOST: Final = "127.0.0.1"
+_FIX_PORT_OFFSET: Final = 1_000
+_LAST_PORT: Final = 65_535
 _STAND_INS: Final = {
     "cluster": '\n[cluster]\nname = "sandbox"\n',
     "nodes": f'\n[[nodes]]\nid = "n1"\npeer_address = "{_HOST}:7101"\napi_address = "{_HOST}:8101"\n',
@@ -70,10 +73,10 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     _check(options)
     addresses = _nodes(options)
     wanted = [*dict.fromkeys(symbol.strip().replace("/", "") for symbol in options.symbols)]
-    limits = LimitsConfig()
+    limits, fix = LimitsConfig(), FixConfig()
     if options.config is not None:
         given = _read_config(options.config)
-        markets, limits = Markets(given.assets, given.instruments, given.deposits), given.limits
+        markets, limits, fix = Markets(given.assets, given.instruments, given.deposits), given.limits, given.fix
     if limits.storage_reserve_bytes == LimitsConfig().storage_reserve_bytes:
         limits = replace(limits, storage_reserve_bytes=_RESERVE_BYTES)
     if options.exchange_info is not None:
@@ -101,6 +104,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
         deposits=() if markets is None else markets.deposits,
         limits=limits,
         binance=BinanceConfig(enabled=True, strict=True),
+        fix=replace(fix, enabled=True),
     )
     prices = {symbol: values[pair.base] / values[pair.quote] for symbol, pair in pairs.items()} | first_prices
     seed = secrets.randbelow(1_000_000) if options.seed is None else options.seed
@@ -119,7 +123,7 @@ def _read_config(name: str) -> Config:
 def _check(options: Options) -> None:
     if not 1 <= options.nodes <= _MOST_NODES:
         raise ConfigError(f"--nodes: a sandbox has 1 to {_MOST_NODES} nodes, not {options.nodes}")
-    if not 0 <= options.port <= 65_536 - options.nodes:
+    if not 0 <= options.port <= _LAST_PORT + 1 - options.nodes:
         raise ConfigError(f"--port: {options.port} leaves no port for each node; give a lower one, or 0 for free ones")
     if not (math.isfinite(options.speed) and 0 < options.speed <= _MOST_SPEED):
         raise ConfigError(f"--speed: give a number above 0 and up to {_MOST_SPEED:,}")
@@ -130,16 +134,22 @@ def _check(options: Options) -> None:
 
 
 def _nodes(options: Options) -> tuple[NodeConfig, ...]:
-    """Clients get the ports from `port` on."""
+    """Clients get the ports from `port` on. FIX clients get those 1,000 higher if they are free, or else any."""
     ports = [*range(options.port, options.port + options.nodes)] if options.port else free_ports(options.nodes)
     for port in ports:
         if not are_free([port]):
             raise AddressInUseError(
                 f"cannot listen on {_HOST}:{port}; stop what uses this port, or give another --port (0 takes free ones)"
             )
+    fix_ports = [port + _FIX_PORT_OFFSET for port in ports]
+    if not (options.port and fix_ports[-1] <= _LAST_PORT and are_free(fix_ports)):
+        fix_ports = free_ports(len(ports), besides=ports)
+    peer_ports = free_ports(len(ports), besides=[*ports, *fix_ports])
     return tuple(
-        NodeConfig(id=f"n{number}", peer_address=f"{_HOST}:{peer}", api_address=f"{_HOST}:{port}")
-        for number, (port, peer) in enumerate(zip(ports, free_ports(len(ports), besides=ports), strict=True), 1)
+        NodeConfig(
+            id=f"n{number}", peer_address=f"{_HOST}:{peer}", api_address=f"{_HOST}:{port}", fix_address=f"{_HOST}:{fix}"
+        )
+        for number, (port, peer, fix) in enumerate(zip(ports, peer_ports, fix_ports, strict=True), 1)
     )
 
 

@@ -25,6 +25,7 @@ from raftbook.security.signing import (
     SIGNATURE_HEADER,
     TIMESTAMP_HEADER,
     derive_public_key,
+    fix_text_to_sign,
     parse_key,
     text_to_sign,
     verify,
@@ -179,6 +180,17 @@ class Authenticator:
         if now > token.valid_until_s * 1_000_000_000:
             raise unauthenticated("this token has expired; create another one with `raftbook cluster token`")
         return token
+
+    def check_fix_password(self, key_id: str, password: str, sender: str, target: str) -> KeyRecord:
+        """The key that has made this password for the FIX session with these CompIDs. Takes about 100 µs."""
+        record = self._key_of(key_id)
+        if record is None or not verify(record.public_key, password, fix_text_to_sign(sender, target)):
+            raise unauthenticated(
+                "Username (553) must be the id of an API key, and Password (554) what "
+                f"`raftbook fix password {sender} {target}` prints for that key"
+            )
+        _refuse_revoked(record)
+        return record
 
     def check_claim(self, claim: SignedClaim, now: int) -> KeyRecord:
         """The key that the request names, after all cheap checks. Call `check_signature` next."""

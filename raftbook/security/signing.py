@@ -116,6 +116,11 @@ def text_to_sign(node_id: str, method: str, target: str, timestamp: int, nonce: 
     return "\n".join(lines).encode()
 
 
+def fix_text_to_sign(sender: str, target: str) -> bytes:
+    """The signature of this text is the password of the FIX session with these CompIDs."""
+    return f"raftbook-fix-v1\n{sender}\n{target}".encode()
+
+
 def sign(secret: bytes, text: bytes) -> str:
     """The signature of `text` as base64url, 86 characters. About 40 µs."""
     return _to_base64url(Ed25519PrivateKey.from_private_bytes(secret).sign(text))

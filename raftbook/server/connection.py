@@ -1,4 +1,4 @@
-"""What the HTTP and the WebSocket connections of a server have in common."""
+"""What the HTTP, WebSocket and FIX connections of a server have in common."""
 
 from __future__ import annotations
 

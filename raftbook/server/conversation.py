@@ -23,14 +23,8 @@ INTERNAL_ERROR: Final = 1011
 TRY_AGAIN_LATER: Final = 1013
 
 
-class Socket(Protocol):
-    """The server's side of a connection."""
-
-    @property
-    def is_open(self) -> bool: ...
-    @property
-    def is_listening(self) -> bool:
-        """False while the client does not read its answers, during `hold`, and after the end."""
+class Sink(Protocol):
+    """What the desk needs of a connection, also of one that is not a WebSocket."""
 
     @property
     def is_busy(self) -> bool:
@@ -40,6 +34,17 @@ class Socket(Protocol):
     def buffered_bytes(self) -> int: ...
     def write_frames(self, frames: bytes) -> None: ...
     def end(self, code: int, reason: str) -> None: ...
+
+
+class Socket(Sink, Protocol):
+    """The server's side of a connection."""
+
+    @property
+    def is_open(self) -> bool: ...
+    @property
+    def is_listening(self) -> bool:
+        """False while the client does not read its answers, during `hold`, and after the end."""
+
     def hold(self, work: Coroutine[None, None, None]) -> None:
         """Runs `work`. Later messages wait until it is done."""
 

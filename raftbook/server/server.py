@@ -43,6 +43,10 @@ _TLS_SHUTDOWN_S: Final = 2.0
 """For a client to say that it has read the end of an encrypted connection."""
 
 
+NewConnection = Callable[[ServerState, Share, Callable[[], None]], ClientConnection]
+"""Takes the arguments of a ClientConnection."""
+
+
 def _max_client_connections() -> int:
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return sys.maxsize if limit == resource.RLIM_INFINITY else limit - min(RESERVED_DESCRIPTORS, limit // 2)
@@ -91,10 +95,21 @@ class BoundedServer:
         await self.shutdown()
 
     def start(self, sockets: Sequence[socket.socket]) -> None:
-        self._acceptors = [Acceptor(listener, self._take) for listener in sockets]
-        for acceptor in self._acceptors:
-            acceptor.start(LISTEN_BACKLOG)
+        self._acceptors = [self.listen(listener, NodeHttpProtocol) for listener in sockets]
         self.started = True
+
+    def listen(self, listener: socket.socket, new: NewConnection) -> Acceptor:
+        """Accepts connections of any protocol, with the server's TLS and within its limits. Raises OSError.
+
+        The caller closes the acceptor.
+        """
+        acceptor = Acceptor(listener, partial(self._take, new))
+        try:
+            acceptor.start(LISTEN_BACKLOG)
+        except OSError:
+            listener.close()
+            raise
+        return acceptor
 
     async def shutdown(self) -> None:
         """Stop listening; give each connection a last answer. One that has been quiet for a while gets a 503."""
@@ -137,28 +152,26 @@ class BoundedServer:
 
     # One connection.
 
-    def _take(self, connection: socket.socket, address: str) -> None:
+    def _take(self, new: NewConnection, connection: socket.socket, address: str) -> None:
         source = source_of(address)
         reason = self._table.take(source)
         if reason is None:
-            task = asyncio.create_task(self._connect(connection, source), name="connect")
+            task = asyncio.create_task(self._connect(new, connection, source), name="connect")
             self._connecting.add(task)
             task.add_done_callback(self._connected)
             return
         _log.warning("client refused", source=source, reason=reason)
         with connection, contextlib.suppress(OSError):  # It may be gone already.
-            if self._tls is None:
+            if self._tls is None and new is NodeHttpProtocol:
                 connection.send(last_answer(ProblemError(503, "too_many_connections", reason, retry_after_s=1.0)))
 
-    async def _connect(self, connection: socket.socket, source: str) -> None:
+    async def _connect(self, new: NewConnection, connection: socket.socket, source: str) -> None:
         """Until the connection has its protocol, or has come to nothing."""
-        protocol: NodeHttpProtocol | None = None
+        protocol: ClientConnection | None = None
 
-        def new_protocol() -> NodeHttpProtocol:
+        def new_protocol() -> ClientConnection:
             nonlocal protocol
-            protocol = NodeHttpProtocol(
-                self.server_state, Share(self._bodies, source), partial(self._table.release, source)
-            )
+            protocol = new(self.server_state, Share(self._bodies, source), partial(self._table.release, source))
             return protocol
 
         try:

@@ -79,6 +79,7 @@ ELSEWHERE = {
     "sandbox": "tests/sandbox/running, with nodes of its own",
     "bench": "tests/cli/test_bench.py, with nodes of its own",
     "account revoke": "tests/cli/test_account.py, which knows the id of a key",
+    "fix password": "tests/doors/fix/test_door.py, which logs on with it",
     "backup": "tests/cli/test_backup.py, with a folder to copy",
     "restore": "as well",
     "node start": "it prints nothing: its log, on standard error, is JSON in any case",

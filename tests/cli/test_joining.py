@@ -23,6 +23,7 @@ from raftbook.process.node_app import NodeApp
 from raftbook.security.join_tokens import create_token
 from raftbook.security.signing import ApiKey
 from raftbook.security.tls import check_node_files
+from raftbook.trial.local_cluster import free_ports
 from raftbook.vocabulary.commands import AddNode, Tick
 from raftbook.vocabulary.types import Role
 from tests.support.certificates import make_certificates
@@ -96,6 +97,14 @@ async def test_it_gets_an_id_addresses_and_the_configuration_of_the_cluster(tmp_
     assert config.node_folder("n4") == tmp_path / "new" / "n4"
     record = service.state.exchange.nodes["n4"]
     assert (record.peer_address, record.api_address, record.is_voter) == (own.peer_address, own.api_address, False)
+
+
+async def test_it_accepts_fix_clients_only_with_an_address_for_them(tmp_path):
+    (port,) = free_ports(1)
+    async with client_of(make_service()) as client:
+        for wanted, given in ((None, None), (("127.0.0.1", port), f"127.0.0.1:{port}")):
+            node = await join_cluster(client, Wish(tmp_path / str(given), fix_address=given))
+            assert load_config(node.config_file, {}).fix_address(node.node_id) == wanted
 
 
 async def test_it_serves_programs_for_binance_if_the_others_do(tmp_path):

@@ -283,6 +283,13 @@ def test_what_is_no_address(text: str):
         parse_address(text)
 
 
+def test_a_fix_address_has_the_rules_of_the_others_and_counts_only_if_fix_is_enabled():
+    assert load_config("local-3", {}).fix_address("n2") == ("127.0.0.1", 9102)
+    assert load_config("local-3", {"RAFTBOOK_FIX_ENABLED": "false"}).fix_address("n2") is None
+    assert "fix_address: 127.0.0.1:8101 is also the api_address" in error_of(two_nodes(fix_address="127.0.0.1:8101"))
+    assert "needs TLS and keys" in error_of(two_nodes(fix_address="10.0.0.2:9101"))
+
+
 def two_nodes(**second: str) -> str:
     values = {"id": "n2", "peer_address": "127.0.0.1:7102", "api_address": "127.0.0.1:8102"} | second
     return MINIMAL + "[[nodes]]\n" + "".join(f'{key} = "{value}"\n' for key, value in values.items())

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from pathlib import Path
 
-PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103)
+PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103, 9101, 9102, 9103)
 SHIPPED: Final = ("local-3", "spot", "tls-3")
 BLOCK_TIMEOUT_S: Final = 60.0
 SMALL_RESERVE_BYTES: Final = 1 << 20
@@ -108,7 +108,7 @@ class Reader:
     def ports(self) -> list[int]:
         """Those of n1, n2 and n3: for peers, and for clients."""
         own = [int(self._ports[str(port)]) for port in PORTS]
-        return [port for pair in zip(own[:3], own[3:], strict=True) for port in pair]
+        return [port for pair in zip(own[:3], own[3:6], strict=True) for port in pair]
 
     def follow(self, step: Step) -> str:
         """Runs one block; its standard output, which must hold what the page says that it shows."""

@@ -58,6 +58,8 @@ class Wish(NamedTuple):
     peer_address: str | None = None
     api_address: str | None = None
     invitation: str | None = None
+    fix_address: str | None = None
+    """None: the node accepts no FIX clients."""
 
 
 class RefusedError(RaftbookError):
@@ -234,20 +236,23 @@ def _own_config(
     number = re.search(r"[0-9]{1,3}\Z", node_id)
     offset = int(number[0]) - 1 if number and is_loopback(host) else 0
 
-    def choose(key: str, given: str | None, first_port: int) -> str:
-        option = f"--{key.replace('_', '-')}"
+    def checked(option: str, given: str) -> str:
         if given in taken:
             raise RefusedError(f"{given} is an address of another node; give another {option}")
+        callers = "peers" if option == "--peer-address" else "clients"
+        ListenAddress(*parse_address(given), callers, option, f"node {node_id}").bind().close()
+        return given
+
+    def choose(key: str, given: str | None, first_port: int) -> str:
+        option = f"--{key.replace('_', '-')}"
         if given is not None:
-            callers = "peers" if key == "peer_address" else "clients"
-            ListenAddress(*parse_address(given), callers, option, f"node {node_id}").bind().close()
-            return given
+            return checked(option, given)
         ports = range(first_port + offset, first_port + offset + PORTS_TRIED)
         wanted = [f"{host}:{port}" for port in ports]
         if old is not None:
             wanted.insert(0, old[key])
         for address in wanted:
-            if address not in taken:
+            if address not in taken and address != wish.fix_address:
                 with suppress(RaftbookError):
                     ListenAddress.for_peers("", parse_address(address)).bind().close()
                     return address
@@ -258,12 +263,14 @@ def _own_config(
         id=node_id,
         peer_address=choose("peer_address", wish.peer_address, FIRST_PEER_PORT),
         api_address=choose("api_address", wish.api_address, FIRST_API_PORT),
+        fix_address=None if wish.fix_address is None else checked("--fix-address", wish.fix_address),
         joins=not votes,
     )
     return msgspec.structs.replace(
         shared,
         cluster=msgspec.structs.replace(shared.cluster, data_dir=str(wish.folder.resolve())),
         nodes=(*(node for node in shared.nodes if node.id != node_id), own),
+        fix=msgspec.structs.replace(shared.fix, enabled=shared.fix.enabled or own.fix_address is not None),
     )
 
 
@@ -306,6 +313,11 @@ class _Certificates:
                 "no node of the cluster can sign a certificate. Where the CA's key is, run `raftbook certs node "
                 f"{node_id} --host {node.api.host}`, copy ca.pem, {node_id}.pem and {node_id}.key to {path} on this "
                 f"machine, and run this again with --id {node_id}"
+            )
+        hosts = certificates.LOOPBACK_HOSTS if is_loopback(node.api.host) else (node.api.host,)
+        if not self._is_there and node.fix_address is not None and parse_address(node.fix_address).host not in hosts:
+            raise CertificateError(
+                f"the certificate of {node_id} will be for {', '.join(hosts)}; use that host in --fix-address"
             )
 
     async def obtain(self, node: RaftbookClient, *, at_least: int) -> None:

@@ -97,6 +97,9 @@ def join(
     api_address: str | None = options.text(
         "--api-address", "HOST:PORT", "Where clients reach it. Default: a free port."
     ),
+    fix_address: str | None = options.text(
+        "--fix-address", "HOST:PORT", "Where FIX clients reach it. Default: it accepts none."
+    ),
     data_dir: Path = options.text(
         "--data-dir", "DIR", "The folder for its data, configuration and certificates.", default=Path("data")
     ),
@@ -113,7 +116,7 @@ def join(
 
     require_assertions()
     with first_contact(Access(url, **credentials)) as (access, invitation):
-        wish = Wish(data_dir, node_id, peer_address, api_address, invitation)
+        wish = Wish(data_dir, node_id, peer_address, api_address, invitation, fix_address)
         node = talk(access, lambda client: join_cluster(client, wish))
     config = _loaded(node.config_file)
     way_in = _way_back(node.node_id, voters=1, timeout_s=float("inf"))

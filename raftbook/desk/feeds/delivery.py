@@ -36,12 +36,15 @@ AHEAD_WAIT_S: Final = 5.0
 
 
 class MessageChannel(Protocol):
-    """A channel that makes its own messages: one of an account, or of another API than /v1."""
+    """A channel that makes its own messages: one of an account, or of another API than /v1.
+
+    A message that is bytes is sent as it is.
+    """
 
     @property
     def key(self) -> tuple[str, ...]: ...
     def head(self, feed: Feed) -> int: ...
-    def snapshot(self, feed: Feed) -> Snapshot: ...
+    def snapshot(self, feed: Feed) -> Snapshot | bytes: ...
     def messages_after(self, feed: Feed, position: int, /) -> Sequence[object] | None:
         """None if the feed no longer has everything after `position`. Then `snapshot` is sent."""
 
@@ -99,9 +102,12 @@ class Group:
         head = self.channel.head(feed)
         if self._snapshot is not None and self._snapshot[0] == head and isinstance(self.channel, MarketChannel):
             return self._snapshot[1]
-        message, lists = self.channel.snapshot(feed)
-        whole = message | {name: Items(*long_list) for name, long_list in lists.items()}
-        frames = yield from frame_in_pieces(self.encoding, whole)
+        snapshot = self.channel.snapshot(feed)
+        if isinstance(snapshot, bytes):
+            frames = snapshot
+        else:
+            whole = snapshot.message | {name: Items(*long_list) for name, long_list in snapshot.lists.items()}
+            frames = yield from frame_in_pieces(self.encoding, whole)
         block = Block(frames, 1, is_snapshot=True)
         self._snapshot = (head, block)
         return block
@@ -156,7 +162,7 @@ class Group:
         return Block(b"".join(block.frames for block in blocks), sum(block.message_count for block in blocks))
 
     def _encoded(self, messages: Iterable[object]) -> Block:
-        frames = [self.encoding.frame(message) for message in messages]
+        frames = [message if isinstance(message, bytes) else self.encoding.frame(message) for message in messages]
         return Block(b"".join(frames), len(frames))
 
     def forget_blocks(self) -> None:

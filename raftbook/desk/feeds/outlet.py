@@ -6,14 +6,14 @@ import asyncio
 from typing import Final
 
 from raftbook.json_format import Json
-from raftbook.server.conversation import Socket
+from raftbook.server.conversation import Sink
 from raftbook.server.formats.frames import Encoding
 
 FELL_BEHIND: Final = 4008
 
 
 class Outlet:
-    def __init__(self, socket: Socket, max_backlog_bytes: int) -> None:
+    def __init__(self, socket: Sink, max_backlog_bytes: int) -> None:
         self.socket = socket
         self.encoding = Encoding.JSON
         """The encoding of the client's last frame. Messages that answer no frame use it."""

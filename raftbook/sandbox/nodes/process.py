@@ -14,13 +14,14 @@ from typing import Final
 
 from raftbook.config.cluster import Config
 from raftbook.config.cluster_file import parse_config
+from raftbook.doors.fix.door import FixDoor
 from raftbook.errors import NoQuorumError
 from raftbook.json_format import decimal_text
 from raftbook.listening import ListenAddress
 from raftbook.logs import configure_logs
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.process.node import halt_on_unhandled, transport_of
-from raftbook.process.node_app import NodeApp
+from raftbook.process.node_app import NodeApp, open_fix_door
 from raftbook.process.running import new_event_loop, raise_descriptor_limit
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.market.markets import Values
@@ -46,6 +47,7 @@ class Node:
         self._layer = Layer(director)
         self._server: BoundedServer | None = None
         self._opened = contextlib.AsyncExitStack()
+        self._fix_door: FixDoor | None = None
         self._config: Config
         self._service: SandboxService
         self._traders: Traders
@@ -72,19 +74,22 @@ class Node:
         self._opened.push_async_callback(service.stop)
         await self._wait_until_ready()
         self._layer.open(app, service, resets)
+        self._fix_door = open_fix_door(app, server, node_id)
         if not server.started:
             server.server_state.run(server.serve([ListenAddress.for_clients(node_id, node.api).bind()]))
             await asyncio.sleep(0)
 
     async def _wait_until_ready(self) -> None:
         deadline = self._service.clock() + _READY_S
-        while not self._service.ready:
+        while not self._service.ready or self._service.stale_since is not None:
             if self._service.clock() > deadline:
                 raise NoQuorumError(f"{self._node_id} has found no leader in {_READY_S:g} s")
             await asyncio.sleep(_POLL_S)
 
     async def close(self) -> None:
         self._layer.close()
+        if self._fix_door is not None:
+            self._fix_door.stop()
         await self._opened.aclose()
 
     # The traders.
@@ -133,6 +138,8 @@ class Node:
 
     async def disconnect(self, path: str) -> None:
         self._layer.disconnect(path)
+        if self._fix_door is not None and not path:
+            self._fix_door.disconnect("the sandbox closes this connection on request")
 
     async def report(self) -> tuple[list[str], list[str]]:
         """The latest orders of users, and this node's latest refusals."""

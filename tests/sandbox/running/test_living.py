@@ -40,7 +40,8 @@ def test_the_command_trades_by_itself_and_its_nodes_end_with_it(tmp_path, progra
     with subprocess.Popen([*command, "-o", "json"], stdout=subprocess.PIPE, env=environment) as process:
         try:
             told = json.loads(process.stdout.readline())
-            assert told == {"url": told["url"], "urls": [told["url"]], "seed": 7}
+            url, fix = told["url"], told["fix_address"]
+            assert told == {"url": url, "urls": [url], "fix_address": fix, "fix_addresses": [fix], "seed": 7}
             assert told["url"].startswith("http://127.0.0.1:")
             bot = program_at(told["url"])
             wait_for(lambda: bot.prices() != {"BTCUSDT": "60000.00"})

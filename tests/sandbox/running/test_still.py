@@ -1,6 +1,7 @@
 """A still sandbox of one node: what a program finds there, and how it is steered."""
 
 import json
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -8,7 +9,9 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
+from raftbook.config.cluster import parse_address
 from raftbook.errors import ProblemError
+from tests.support.fix_text import stamp, texts_of, wire
 
 pytestmark = pytest.mark.xdist_group("still sandbox")
 
@@ -189,6 +192,15 @@ def test_disconnect_closes_the_websockets(sandbox):
         for connection in (api, stream):
             with pytest.raises(ConnectionClosed):
                 list(iter(lambda connection=connection: connection.recv(60), None))
+
+
+def test_disconnect_and_reset_close_fix_connections(sandbox):
+    for end in (sandbox.reset, lambda: sandbox.fail("disconnect")):
+        with socket.create_connection(parse_address(sandbox.fix_address), timeout=60) as connection:
+            connection.sendall(wire(f"35=A|49=bot|56=RAFTBOOK-MD|34=1|52={stamp(time.time())}|108=300"))
+            assert texts_of(connection.recv(1_000)) == ["35=A|34=1|98=0|108=300"]
+            end()
+            assert connection.recv(1_000) == b""
 
 
 def test_what_cannot_be_done_is_refused_with_the_reason(sandbox, bot):

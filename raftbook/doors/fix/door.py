@@ -1,0 +1,137 @@
+"""Listens for FIX clients while the node is ready, and decides about each Logon."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.desk.caller import Caller
+from raftbook.desk.feeds.alarm import Alarm
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.doors.fix.connection import FixConnection
+from raftbook.doors.fix.market_data import MarketData
+from raftbook.doors.fix.protocol.logon import Logon, Purpose
+from raftbook.doors.fix.protocol.service import OwnNumbers
+from raftbook.errors import ProblemError, RaftbookError
+from raftbook.listening import Acceptor
+from raftbook.security.client_addresses import source_of
+from raftbook.server.server import BoundedServer
+
+_log = get_logger()
+
+REVIEW_S: Final = 0.1
+"""How often the door looks whether the node is ready."""
+_LISTEN_AGAIN_S: Final = 5.0
+"""After the address could not be used."""
+
+
+class FixDoor:
+    """Its connections share the limits and the TLS of `server`. `bind` returns a new socket with its address.
+
+    A node that is not ready refuses connections. Some engines never leave a host that accepts them and closes them.
+    """
+
+    def __init__(self, desk: NodeDesk, server: BoundedServer, bind: Callable[[], socket.socket]) -> None:
+        self.comp_id = desk.reads.config.fix.comp_id
+        self._desk = desk
+        self._server = server
+        self._bind = bind
+        self._acceptor: Acceptor | None = None
+        self._listens_from = 0.0
+        self._alarm = Alarm()
+        self._connections: set[FixConnection] = set()
+        self._logged_on: dict[tuple[str, str], FixConnection] = {}
+        """By their two CompIDs."""
+
+    # Listening.
+
+    def start(self) -> None:
+        self._review()
+
+    def stop(self) -> None:
+        self._alarm.cancel()
+        self._stop_listening()
+        self.disconnect("the node stops")
+
+    def disconnect(self, reason: str) -> None:
+        """Ends all connections without Logout."""
+        for connection in tuple(self._connections):
+            connection.cut(reason)
+
+    def _review(self) -> None:
+        now = asyncio.get_running_loop().time()
+        self._alarm.set(now + REVIEW_S, self._review)
+        trouble = self._desk.trouble
+        if trouble is not None:
+            self.disconnect(trouble)
+        if trouble is not None or not self._desk.is_ready:
+            self._stop_listening()  # Open connections outlast an election.
+        elif self._acceptor is None and now >= self._listens_from:
+            try:
+                self._acceptor = self._server.listen(self._bind(), partial(FixConnection, self))
+            except (RaftbookError, OSError) as error:
+                self._listens_from = now + _LISTEN_AGAIN_S
+                _log.error("not listening for FIX clients", error=str(error), pause_s=_LISTEN_AGAIN_S)
+
+    def _stop_listening(self) -> None:
+        acceptor, self._acceptor = self._acceptor, None
+        if acceptor is not None:
+            acceptor.close()
+
+    # What a connection calls.
+
+    def connected(self, connection: FixConnection, /) -> None:
+        self._connections.add(connection)
+        if self._acceptor is None:
+            connection.cut("the node is not ready")
+
+    def disconnected(self, connection: FixConnection, /) -> None:
+        self._connections.discard(connection)
+        logon = connection.logon
+        if logon is not None and self._logged_on.get((logon.sender, logon.target)) is connection:
+            del self._logged_on[logon.sender, logon.target]
+
+    def decide(self, connection: FixConnection, logon: Logon, /) -> None:
+        session = connection.session
+        if session.is_closed:
+            return
+        connection.wake()
+        if connection.service is None:  # Otherwise the client only resets its numbers.
+            try:
+                caller = self._caller_of(connection, logon)
+            except ProblemError as problem:
+                if problem.retry_after_s is None:
+                    session.refuse(f"Logon refused: {problem.detail}")
+                else:
+                    connection.loop.call_later(problem.retry_after_s, self.decide, connection, logon)
+                return
+            if logon.purpose is not Purpose.MARKET_DATA:
+                text = f"trading and drop copy sessions are not served yet; use {self.comp_id}-MD for market data"
+                session.refuse(text, logout_number=1)
+                return
+            self._replace_older(connection, logon)
+            connection.service = MarketData(self._desk, caller, connection)
+            _log.info("FIX logon", sender=logon.sender, target=logon.target, caller=caller.name)
+        session.accept(connection.now(), connection.service, OwnNumbers())
+
+    def _caller_of(self, connection: FixConnection, logon: Logon) -> Caller:
+        """Raises ProblemError."""
+        desk = self._desk
+        caller = desk.admit("unknown" if connection.client is None else source_of(connection.client[0]))
+        if desk.keys is not None:
+            caller.sign_in(desk.keys.of_fix_password(logon.username, logon.password, logon.sender, logon.target))
+        caller.check_role(logon.purpose.role)
+        caller.check_account(logon.account)
+        return caller
+
+    def _replace_older(self, connection: FixConnection, logon: Logon) -> None:
+        """The newest Logon wins, so nobody waits for a dead connection to time out."""
+        older = self._logged_on.get((logon.sender, logon.target))
+        self._logged_on[logon.sender, logon.target] = connection
+        if older is not None:
+            older.cut("the session has logged on again")

@@ -1,0 +1,169 @@
+"""Serves a market data session through the desk."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from raftbook.desk.caller import Caller
+from raftbook.desk.desk import NOT_AUTHENTICATED, Client, Place, SubscriptionOptions
+from raftbook.desk.feeds.outlet import Outlet
+from raftbook.desk.node_desk import NodeDesk
+from raftbook.doors.fix.connection import FixConnection
+from raftbook.doors.fix.protocol import kinds, tags
+from raftbook.doors.fix.protocol.codec import Message
+from raftbook.doors.fix.protocol.market import (
+    BookChannel,
+    NotServedError,
+    Obstacle,
+    StatusChannel,
+    Wish,
+    book_channels,
+    request_reject,
+    security_lists,
+    unpacked,
+    wish_of,
+)
+from raftbook.doors.fix.protocol.service import OTHER_REASON, UNKNOWN_ID, Reject
+from raftbook.errors import ProblemError
+from raftbook.near_names import check_symbol
+from raftbook.server.formats.frames import Encoding
+
+_OPTIONS: Final = SubscriptionOptions(Encoding.JSON, None, 0.0, lambda _: None)
+"""The channels make their own bytes, so the encoding is not used."""
+
+
+class DeskSink:
+    """How the desk writes to a FIX connection, and ends it."""
+
+    is_busy = False
+
+    def __init__(self, connection: FixConnection) -> None:
+        self._connection = connection
+
+    @property
+    def buffered_bytes(self) -> int:
+        return self._connection.buffered_bytes + self._connection.session.backlog_bytes
+
+    def write_frames(self, frames: bytes) -> None:
+        for message in unpacked(frames):
+            self._connection.send(message)
+
+    def end(self, code: int, reason: str) -> None:
+        if code == NOT_AUTHENTICATED:
+            self._connection.log_out(reason)
+        else:
+            self._connection.cut(reason)
+
+
+def count_request(caller: Caller, connection: FixConnection) -> bool:
+    """Returns whether the caller may send one more message now. If not, the connection is woken when it may."""
+    try:
+        caller.count_request()
+    except ProblemError as problem:
+        if problem.retry_after_s is None:
+            connection.log_out(problem.detail)
+        else:
+            connection.wake_in(problem.retry_after_s)
+        return False
+    return True
+
+
+class MarketData:
+    """A Service (protocol/service.py). A subscription's place is the type of its request, its id, and its symbol."""
+
+    def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection) -> None:
+        self._reads = desk.reads
+        self._most = desk.limits.max_subscriptions_per_connection
+        self._connection = connection
+        outlet = Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)
+        self._visit = desk.visit(caller, Client(outlet))
+
+    def may_take(self, _message: Message, /) -> bool:
+        return count_request(self._visit.caller, self._connection)
+
+    def take(self, message: Message, _next_incoming: int, /) -> bool:
+        if message.kind == kinds.MARKET_DATA_REQUEST:
+            self._take_book_request(message)
+        elif message.kind == kinds.SECURITY_STATUS_REQUEST:
+            self._take_status_request(message)
+        elif message.kind == kinds.SECURITY_LIST_REQUEST:
+            self._connection.send(security_lists(message, self._reads.feed.exchange.instruments))
+        else:
+            return False
+        return True
+
+    def reject(self, reject: Reject, _next_incoming: int = 0, /) -> None:
+        self._connection.send(reject.message())
+
+    async def close(self) -> None:
+        await self._visit.close()
+
+    def _take_book_request(self, message: Message) -> None:
+        request_id, wish = message.name(tags.MD_REQ_ID), wish_of(message)
+        request = (message.kind, request_id)
+        try:
+            if wish is Wish.END:
+                self._unsubscribe(request)
+                return
+            channels = book_channels(message)
+            self._check_unused(request)
+            self._check_symbols(channels)
+            self._visit.caller.count_more(len(channels) - 1)
+            if wish is Wish.SUBSCRIBE:
+                self._subscribe(request, channels)
+            else:
+                reads = self._reads
+                self._connection.send(channel.full_refresh(reads.feed) for channel in channels)
+        except NotServedError as error:
+            self._connection.send(request_reject(request_id, error))
+
+    def _take_status_request(self, message: Message) -> None:
+        request_id, wish = message.name(tags.SECURITY_STATUS_REQ_ID), wish_of(message)
+        request, feed = (message.kind, request_id), self._reads.feed
+        try:
+            if wish is Wish.END:
+                self._unsubscribe(request)
+                return
+            channel = StatusChannel(request_id, message.name(tags.SYMBOL))
+            self._check_unused(request)
+            if wish is Wish.SUBSCRIBE and channel.symbol in feed:
+                self._subscribe(request, [channel])
+            else:
+                self._connection.send(channel.status(feed))
+        except NotServedError as error:
+            reason = UNKNOWN_ID if wish is Wish.END else OTHER_REASON
+            self.reject(Reject(message.whole(tags.MSG_SEQ_NUM), message.kind, None, reason, str(error)))
+
+    def _places_of(self, request: Place) -> list[Place]:
+        return [place for place in self._visit.subscriptions if place[:-1] == request]
+
+    def _check_unused(self, request: Place) -> None:
+        if self._places_of(request):
+            raise NotServedError(Obstacle.ID_IN_USE, f"a subscription has the id {request[-1]}; use another id")
+
+    def _check_symbols(self, channels: Sequence[BookChannel]) -> None:
+        try:
+            for channel in channels:
+                check_symbol(channel.symbol, self._reads.feed)
+        except ProblemError as problem:
+            raise NotServedError(Obstacle.UNKNOWN_SYMBOL, problem.detail) from None
+
+    def _subscribe(self, request: Place, channels: Sequence[BookChannel | StatusChannel]) -> None:
+        """All or none."""
+        try:
+            self._visit.check_room(len(self._visit.subscriptions) + len(channels) - 1)
+        except ProblemError:
+            text = (
+                f"a connection may have {self._most} subscriptions, one for each symbol; open another session for more"
+            )
+            raise NotServedError(Obstacle.TOO_MANY, text) from None
+        for channel in channels:
+            self._visit.follow((*request, channel.symbol), channel, _OPTIONS)
+
+    def _unsubscribe(self, request: Place) -> None:
+        places = self._places_of(request)
+        if not places:
+            raise NotServedError(None, f"no subscription has the id {request[-1]}")
+        for place in places:
+            self._visit.unsubscribe(place)

@@ -1,0 +1,243 @@
+"""The door on sockets, before a real node."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import re
+import socket
+import time
+from datetime import UTC, datetime
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.main import app
+from raftbook.doors.fix.door import FixDoor
+from raftbook.process.node_app import server_of
+from raftbook.security.signing import format_key
+from raftbook.security.tls import NodeTls, client_context
+from raftbook.vocabulary.commands import CancelAll, NewOrder, RevokeKey, SetStatus
+from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce, TradingStatus
+from tests.support.certificates import files_of, make_certificates
+from tests.support.fix_text import has, stamp, texts_of, wire
+from tests.support.keyed_venue import ACME, ALICES_READER, BOB, KEYS, config_with_keys
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.server import free_listener
+
+BOOK = "35=V|262={}|263=1|264={}|267=3|269=0|269=1|269=2|146=1|55=ACME"
+
+
+class Client:
+    def __init__(self, reader, writer, sender: str, target: str) -> None:
+        self.reader, self.writer, self.names, self.number = reader, writer, f"49={sender}|56={target}", 0
+
+    def send(self, text: str) -> None:
+        self.number += 1
+        self.writer.write(wire(f"{text}|{self.names}|34={self.number}|52={stamp(time.time())}"))
+
+    async def next(self) -> str:
+        """Empty at the end."""
+        try:
+            data = await self.reader.readuntil(b"\x0110=") + await self.reader.readexactly(4)
+        except (asyncio.IncompleteReadError, ConnectionError):
+            return ""
+        return re.sub(r"\|34=\d+", "", texts_of(data)[0])
+
+    async def ask(self, *texts: str) -> list[str]:
+        """All that comes before the answer to a TestRequest, or before the end."""
+        await asyncio.sleep(0.01)
+        for text in (*texts, "35=1|112=end"):
+            self.send(text)
+        found = []
+        while (text := await self.next()) not in ("35=0|112=end", ""):
+            found.append(text)
+        return found
+
+
+class Venue:
+    def __init__(self, config=None, tls=None) -> None:
+        self.node = MemoryNode(config)
+        self.node.execute(ACME)
+        self.server = server_of(self.node, tls)
+        self.door = FixDoor(self.server.server_state.app.desk, self.server, self._bind)
+        self._writers = []
+
+    def _bind(self):
+        listener = free_listener()
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+        self.address = listener.getsockname()
+        return listener
+
+    async def __aenter__(self):
+        self.door.start()
+        self._serving = asyncio.create_task(self.server.serve([]))
+        return self
+
+    async def __aexit__(self, *_):
+        self.door.stop()
+        for writer in self._writers:
+            writer.transport.abort()
+        self.server.should_exit = True
+        await self._serving
+
+    async def connect(self, sender="alice", target="RAFTBOOK-MD", **options) -> Client:
+        reader, writer = await asyncio.open_connection(*self.address, **options)
+        self._writers.append(writer)
+        return Client(reader, writer, sender, target)
+
+    async def log_on(self, sender="alice", more="", **options) -> Client:
+        client = await self.connect(sender, **options)
+        assert await client.ask(f"35=A|98=0|108=3600{more}") == ["35=A|98=0|108=3600"]
+        return client
+
+    def order(self, side: Side, price: int, quantity: int, **more) -> None:
+        terms = (side, OrderType.LIMIT, TimeInForce.GTC, Number(price, 0), Number(quantity, 0))
+        self.node.execute(NewOrder("ACME", side.label, f"o{self.node.taken}", *terms, **more))
+
+
+async def test_requests_and_their_answers():
+    async with Venue(make_config(max_subscriptions_per_connection=2)) as venue:
+        client = await venue.log_on()
+        assert await client.ask(BOOK.format("a", 1) + "|265=0") == ["35=W|262=a|55=ACME|268=0"]
+        venue.order(Side.BUY, 100, 5)
+        assert await client.ask() == ["35=W|262=a|55=ACME|268=1|269=0|270=100.00|271=5"]
+        venue.order(Side.BUY, 99, 5)
+        assert await client.ask("35=e|324=s|55=ACME|263=1") == ["35=f|324=s|55=ACME|326=17"]
+        venue.order(Side.SELL, 100, 2)
+        trade, book = await client.ask()
+        assert (trade, book[-5:]) == ("35=X|262=a|268=1|279=0|269=2|278=1|55=ACME|270=100.00|271=2", "271=3")
+        venue.node.execute(SetStatus("ACME", TradingStatus.HALTED))
+        assert await client.ask() == ["35=f|324=s|55=ACME|326=2"]
+        other = BOOK.format("b", 0)
+        for request, answer in (
+            (other.replace("263=1", "263=0"), "35=W|262=b|268=2"),
+            (other.replace("ACME", "ACNE"), "35=Y|262=b|281=0"),
+            (BOOK.format("a", 0), "281=1"),
+            (other, "281=2"),
+            (other + "|265=0", "281=5"),
+            (other + "|266=N", "281=7"),
+            (other.replace("269=2", "269=4"), "281=8"),
+            (other.replace("146=1", "146=2"), "35=3|371=146|373=16"),
+            ("35=V|262=b|263=2", "35=Y"),
+            ("35=e|324=t|55=NONE|263=1", "35=f|326=20"),
+            ("35=e|324=s|55=ACME|263=1", "35=j|380=0"),
+            ("35=x|320=l|559=4", "35=y|320=l|560=0|393=1|893=Y|146=1|55=ACME|561=1|58=tick_size=0.01"),
+            ("35=x|320=l|559=0|55=NONE", "560=2|393=0"),
+            ("35=x|320=l|559=1", "560=1"),
+            ("35=D|11=a", "35=j|380=3"),
+        ):
+            (text,) = await client.ask(request)
+            assert has(text, answer), (request, text)
+        assert await client.ask("35=V|262=a|263=2", "35=e|324=s|263=2") == []
+        venue.node.execute(CancelAll("buy"), SetStatus("ACME", TradingStatus.TRADING))
+        venue.node.execute(*(ACME._replace(symbol=f"S{number}") for number in range(100)))
+        first, last = await client.ask("35=x|320=l|559=4")
+        assert (has(first, "393=101|893=N|146=100"), has(last, "893=Y|146=1")) == (True, True)
+
+
+async def test_books_of_every_depth_follow_the_exchange():
+    draw, books, traded = random.Random(1), {depth: {} for depth in (0, 1, 3)}, []
+    async with Venue() as venue:
+        client = await venue.log_on()
+        await client.ask(*(BOOK.format(depth, depth) for depth in books))
+        for _ in range(40):
+            for _ in range(draw.randint(1, 4)):
+                side, more = draw.choice([*Side]), draw.choice([{}, {"display_quantity": Number(2, 0)}])
+                venue.order(side, draw.randint(95, 102) + 3 * (side is Side.SELL), draw.randint(3, 9), **more)
+            if draw.random() < 0.1:
+                venue.node.execute(CancelAll("buy"))
+            for text in await client.ask():
+                depth = int(re.search(r"262=(\d)", text)[1])
+                for action, kind, price, size in re.findall(r"279=(.)\|269=(.).*?270=(\d+)\.00\|271=(\d+)", text):
+                    if kind == "2":
+                        traded.append(depth)
+                        continue
+                    assert (books[depth].pop((kind, int(price) * 100), None) is None) == (action == "0")
+                    if action != "2":
+                        books[depth][kind, int(price) * 100] = int(size)
+            for depth, book in books.items():
+                sides = enumerate(venue.node.state.exchange.depth("ACME", depth or None))
+                assert book == {(str(kind), price): size for kind, levels in sides for price, size in levels}
+        assert traded.count(1) == len(venue.node.state.exchange.books["ACME"].trades) > 10
+        with venue.node.by_snapshot():
+            venue.order(Side.BUY, 200, 1)
+        assert "missed trades" in (await client.ask())[0]
+
+
+def login(key, sender="alice", target="RAFTBOOK-MD") -> str:
+    arguments = ["fix", "password", sender, target, "--output", "json"]
+    told = json.loads(CliRunner().invoke(app, arguments, env={"RAFTBOOK_API_KEY": format_key(key)}).stdout)
+    return f"|553={told['username']}|554={told['password']}"
+
+
+async def test_logon_with_keys_over_tls(tmp_path):
+    files = files_of(make_certificates(tmp_path, ["n1"]), "n1")
+    tls = NodeTls.load(files, "n1", hosts=["127.0.0.1"], require_client_certificates=False, now=datetime.now(UTC))
+    options = {"ssl": client_context(files.ca_file)}
+    async with Venue(config_with_keys(), tls.for_clients) as venue:
+        venue.node.execute(*KEYS)
+        own = login(ALICES_READER)
+        first = await venue.log_on(more=own, **options)
+        for sender, target, more, reason in (
+            ("alice", "RAFTBOOK-MD", "", "raftbook fix password alice RAFTBOOK-MD"),
+            ("alice@2", "RAFTBOOK-MD", own, "Password (554)"),
+            ("alice", "RAFTBOOK-MD", login(BOB), "not for alice"),
+            ("alice", "RAFTBOOK", login(ALICES_READER, target="RAFTBOOK"), "needs a trade key"),
+            ("bob", "RAFTBOOK", login(BOB, "bob", "RAFTBOOK"), "not served yet"),
+        ):
+            (logout,) = await (await venue.connect(sender, target, **options)).ask(f"35=A|108=9{more}")
+            assert logout.startswith("35=5")
+            assert reason in logout
+        assert await first.ask("35=B") != []
+        second = await venue.log_on(more=own, **options)
+        assert await first.next() == ""
+        venue.node.execute(RevokeKey(ALICES_READER.key_id))
+        assert ("was revoked" in await second.next(), await second.next()) == (True, "")
+
+
+async def test_a_node_in_trouble_closes_without_logout_and_does_not_listen():
+    async with Venue() as venue:
+        for trouble in (lambda: setattr(venue.node, "stale_since", 1), venue.node.fill_disk):
+            client = await venue.log_on()
+            trouble()
+            assert await client.next() == ""
+            with pytest.raises(ConnectionRefusedError):
+                await venue.connect()
+            venue.node.stale_since = None
+            await asyncio.sleep(1)
+
+
+async def test_clients_that_misbehave_disturb_nobody():
+    limits = {"subscriber_backlog_bytes": 4096, "max_connections": 3, "header_timeout_s": 1, "write_timeout_s": 1}
+    async with Venue(make_config(**limits)) as venue:
+        good, deaf, silent = await venue.log_on("good"), await venue.log_on("deaf"), await venue.connect()
+        assert await (await venue.connect()).ask("35=A|108=9") == []
+        assert await silent.next() == ""
+        deaf.writer.transport.pause_reading()
+        for _ in range(2_000):
+            deaf.send("35=1|112=" + "x" * 250)
+        await asyncio.sleep(0.5)
+        assert 0 < venue.server.figures().held_body_bytes < 400_000
+        await asyncio.sleep(2)
+        assert venue.server.figures()[:2] == (1, 0)
+        slow = await venue.log_on("slow")
+        await slow.ask(*(BOOK.format(f"{number:250}", 0) for number in range(60)))
+        slow.writer.transport.pause_reading()
+        for price in range(1, 10):
+            venue.order(Side.BUY, price, 1)
+            await asyncio.sleep(0.01)
+        assert venue.server.server_state.app.desk.delivery.figures.dropped == 1
+        assert len(await good.ask("35=B")) == 1
+
+
+async def test_beyond_its_rate_a_client_waits_and_is_refused_nothing():
+    async with Venue(make_config(address_requests_per_s=2)) as venue:
+        client = await venue.log_on()
+        answers = asyncio.create_task(client.ask(*["35=1|112=a"] * 5))
+        for _ in range(3):
+            await asyncio.sleep(1)
+            assert not answers.done()
+            venue.node.wait(1)
+        assert await asyncio.wait_for(answers, 5) == ["35=0|112=a"] * 5

@@ -1,0 +1,146 @@
+"""Requests go through the tables and the real engine, and come back as reports."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.doors.fix.protocol import reports
+from raftbook.doors.fix.protocol.codec import FieldError, parse
+from raftbook.doors.fix.protocol.orders import Refusal, request_of
+from raftbook.engine.exchange import Exchange
+from raftbook.vocabulary import decode_command, encode_command
+from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit, Entry, Run
+from raftbook.vocabulary.events import MassCanceled, OrderEvent, Rejection, Trade
+from raftbook.vocabulary.types import NEWEST_LEVEL, Number
+from tests.support.fix_text import has
+
+NOW_NS = 1_800_000_000 * 10**9
+BUY = "35=D|11=a|55=ACME|54=1|38=5|40=2|44=100"
+SELL = "35=D|11=b|55=ACME|54=2|38=2|40=2|44=100"
+TRAIL = "35=D|11=t|55=ACME|54=2|38=1|40=P|18=a|836=1|211=-150"
+BRACKET = (
+    "35=E|66=l|394=3|69=OTOCO|68=3|73=3|11=a|67=1|55=ACME|54=1|38=2|40=2|44=100|"
+    "11=p|67=2|55=ACME|54=2|40=2|44=110|11=s|67=3|55=ACME|54=2|40=3|99=95"
+)
+OLD = "43=Y|52=20270115-08:00:00|122=20270115-07:59:29"
+
+
+def request(text: str):
+    return request_of(parse(f"{text}|".replace("|", "\x01")), "alice", 30)
+
+
+class Venue:
+    def __init__(self) -> None:
+        self.exchange, self.orders = Exchange(feature_level=NEWEST_LEVEL), {}
+        money = {"base_asset": "ACME", "quote_asset": "USD", "taker_fee": Number(1, 1)}
+        acme = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0), **money)
+        deposits = [Deposit("alice", asset, Number(10_000, 0), asset) for asset in ("ACME", "USD")]
+        self.execute(AddAsset("ACME", 0), AddAsset("USD", 2), acme, *deposits)
+
+    def execute(self, *commands, later_ns=0):
+        index = self.exchange.log_index + 1
+        executions = self.exchange.apply(index, Entry(NOW_NS + later_ns, (Run(f"n{index}", 1, commands),)))
+        return [event for execution in executions for event in execution.events]
+
+    def answers(self, text: str) -> list[str]:
+        asked = request(text)
+        if isinstance(asked, Refusal):
+            found = reports.refusal_reports(asked, "7-1", NOW_NS, "alice")
+        else:
+            assert decode_command(encode_command(asked.command)) == asked.command
+            original = getattr(asked.command, "client_order_id", None) if text[3] in "FG" else None
+            names = reports.Names(asked.client_order_id, original) if text[3] in "FGq" else None
+            found = [report for event in self.execute(asked.command) for report in self.reports_of(event, names)]
+        return [f"35={report.kind}|{report.body}".replace("\x01", "|") for report in found if report is not None]
+
+    def reports_of(self, event, names):
+        instrument = self.exchange.instruments["ACME"]
+        if isinstance(event, Rejection):
+            yield from reports.refusal_reports(reports.refusal_of(event, names), "7-1", NOW_NS, "alice", event.order)
+        elif isinstance(event, MassCanceled):
+            yield reports.mass_cancel_report(event, "7-1", names.current)
+        elif isinstance(event, OrderEvent):
+            self.orders[event.order.order_id] = event.order
+            yield reports.order_report(event, "7-1", instrument, names if names and names.original else None)
+        elif isinstance(event, Trade):
+            for order_id in (event.maker_order_id, event.taker_order_id):
+                self.orders[order_id] = reports.after_trade(self.orders[order_id], event)
+                yield reports.trade_report(event, self.orders[order_id], "7-1", instrument)
+
+
+CASES = {
+    "new": ([BUY + "|18=6|111=2"], ["37=1|11=a|150=0|39=0|1=alice|38=5|40=2|59=0|44=100.00|18=6|111=2|151=5|14=0|6=0"]),
+    "copy": ([BUY, BUY], ["150=I|17=0|39=0"]),
+    "trade": (
+        [BUY + "|111=2", SELL],
+        ["150=0", "150=F|39=1|17=7-1B|31=100.00|32=2|851=1|527=1|151=3|6=100.00", "39=2|17=7-1S|851=2|12=0.20|13=3"],
+    ),
+    "replace": ([BUY, "35=G|11=a2|41=a|38=7"], ["150=5|11=a2|41=a|38=7|44=100.00"]),
+    "replace to zero": ([BUY, "35=G|11=a2|41=a|38=0"], ["150=4|39=4|151=0|58=replaced_to_zero"]),
+    "refused replace": ([BUY, "35=G|11=a2|41=a|44=1.001"], ["35=9|37=1|39=0|434=2|102=99"]),
+    "cancel": ([BUY, f"35=F|11=c|41=a|{OLD}"], ["150=4|11=c|41=a|151=0"]),
+    "too late": ([BUY, "35=F|11=c|41=a", "35=F|11=d|41=a"], ["35=9|11=d|41=a|39=4|434=1|102=0"]),
+    "unknown": (["35=F|11=c|41=a"], ["35=9|37=NONE|39=8|102=1"]),
+    "self-trade": ([BUY, SELL + "|7928=D"], ["150=0", "150=D|378=5|38=3", "150=4"]),
+    "duplicate": ([BUY, BUY + "1"], ["150=8|39=0|37=NONE|103=6"]),
+    "date": ([BUY + "|59=6|432=20270115"], ["59=6|126=20270116-00:00:00.000"]),
+    "amount": ([BUY, "35=D|11=m|55=ACME|54=2|40=1|152=250"], ["150=0|38=2|40=1", "150=F", "150=F"]),
+    "stop": ([BUY, SELL, "35=D|11=s|55=ACME|54=2|38=1|40=4|99=101|44=101"], ["150=0|636=N", "150=D|378=99|636=Y"]),
+    "trailing": ([BUY, SELL, TRAIL], ["150=0|40=P|18=a|211=-150|836=1|636=N", "150=D|636=N|58=trailing"]),
+    "bracket": ([BRACKET], ["150=0|66=l|11=a", "11=p|38=2|636=N", "11=s|40=3|636=N"]),
+    "exits start": ([BRACKET, SELL], ["150=0", "150=F", "150=F", "11=p|150=D|636=Y", "11=s|150=D|636=N"]),
+    "basket": ([BRACKET.replace("69=OTOCO|", "")], [f"150=8|103=11|66=l|17=7-1.{place}" for place in "123"]),
+    "refused list": ([BRACKET.replace("38=2", "38=999")], [f"103=3|66=l|11={name}" for name in "aps"]),
+    "mass cancel": ([BUY, "35=q|11=q|530=1|55=ACME|54=1"], ["150=4|11=a", "35=r|11=q|530=1|531=1|533=1"]),
+    "mass cancel of nothing": (["35=q|11=q|530=1|55=NONE"], ["35=r|531=0|532=1"]),
+    "mass cancel by product": (["35=q|11=q|530=3"], ["35=r|530=3|531=0|532=0"]),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_answers_to_the_last_request(name):
+    venue, (requests, wanted) = Venue(), CASES[name]
+    answers = [venue.answers(text) for text in requests][-1]
+    assert len(answers) == len(wanted), answers
+    assert all(map(has, answers, wanted)), answers
+
+
+def test_expiry():
+    venue = Venue()
+    venue.answers(BUY)
+    (report,) = venue.reports_of(venue.execute(later_ns=10**14)[0], None)
+    assert has(report.body.replace("\x01", "|"), "150=C|39=C|151=0")
+
+
+def test_reasons_of_refused_orders():
+    venue = Venue()
+    for text, reason in (
+        *((BUY.replace("ACME", symbol), 1) for symbol in ("NONE", "A/B")),
+        (BUY + "|59=6|126=19690101-00:00:00", 4),
+        (f"{BUY}|{OLD}", 8),
+        *((f"{BUY}|{more}", 11) for more in ("59=2", "18=G", "110=1", "211=1", "388=0", "152=1")),
+        *((TRAIL.replace(*change), 11) for change in (("836=1", "836=0"), ("54=2", "54=1"), ("150", "1.5"))),
+        (BUY.replace("54=1", "54=5"), 11),
+        *((BUY.replace("38=5", f"38={quantity}"), 13) for quantity in ("0", "-1", "1.5", "." + "1" * 19)),
+        (BUY + "|1=bob", 15),
+        *((BUY.replace(*change), 99) for change in (("44=100", "44=0"), ("11=a", "11=a b"), ("100", "9" * 20))),
+    ):
+        (answer,) = venue.answers(text.replace("11=a|", f"11=n{venue.exchange.log_index}|"))
+        assert has(answer, f"150=8|39=8|37=NONE|103={reason}|151=0|14=0|6=0"), (text, answer)
+
+
+def test_faults_of_fields():
+    for old, new, fault in (("|38=5", "", ("38", 1)), ("54=1", "54=Z", ("54", 5)), ("=100", "=1e2", ("44", 6))):
+        with pytest.raises(FieldError) as caught:
+            request(BUY.replace(old, new))
+        assert (caught.value.tag, caught.value.reason) == fault
+
+
+def test_a_replace_cannot_change_other_terms():
+    venue = Venue()
+    venue.answers(BUY)
+    venue.answers(TRAIL)
+    for order_id, same in ((1, "55=ACME|54=1|40=2|59=0"), (2, "40=P|18=a|836=1|211=150")):
+        assert request(f"35=G|11=b|41=a|{same}").terms.difference(venue.orders[order_id]) is None
+    for other in ("55=B", "54=2", "40=1", "59=1", "18=6", "7928=N", "40=P|18=a|836=1|211=150"):
+        assert "cannot change" in request(f"35=G|11=b|41=a|{other}").terms.difference(venue.orders[1])
