@@ -42,6 +42,11 @@ def with_canceled(report: Report, canceled: tuple[OrderEvent, ...]) -> Report:
     return Report(report.origin, report.sequence, execution.replaced(events=(replace(last, detail=detail),)))
 
 
+def is_large(service: Service, command: CancelAll) -> bool:
+    """Whether `cancel_before` has something to do."""
+    return bool(_order_ids(service.state.exchange, command))
+
+
 async def cancel_before(service: Service, command: CancelAll, wait_s: float) -> tuple[OrderEvent, ...]:
     """Before `command` is entered, cancels most of its orders one by one if there are many. Returns the events.
 

@@ -15,7 +15,7 @@ from raftbook.desk.entry import OrderEntry, RequestEntry, check_not_draining
 from raftbook.desk.feeds.delivery import Delivery, MessageChannel, Subscription
 from raftbook.desk.feeds.staleness import StaleNotices
 from raftbook.desk.keys import Keys
-from raftbook.desk.mass_cancels import cancel_before
+from raftbook.desk.mass_cancels import cancel_before, is_large
 from raftbook.desk.reads import Reads
 from raftbook.desk.report_warnings import ReportWarnings
 from raftbook.desk.request import Request, random_client_order_id
@@ -25,12 +25,15 @@ from raftbook.feed import Channel, MarketChannel
 from raftbook.json_format import Admit, Conditions, admitted, command_from_fields
 from raftbook.json_format.decimals import Decimals, ExchangeDecimals
 from raftbook.security.hmac_secrets import read_master
-from raftbook.vocabulary.commands import CancelAll, Command
+from raftbook.vocabulary.commands import CancelAll, Command, SessionCommand, SessionRequest
+from raftbook.vocabulary.events import OrderEvent
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
 """Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
+_LOOK_AGAIN_S: Final = 0.02
+"""How often a session asks whether most orders of its mass cancel are canceled."""
 
 
 class NodeDesk(Desk):
@@ -43,6 +46,8 @@ class NodeDesk(Desk):
         self._service = service
         self._entry = RequestEntry(service, Caller(rules, ""))
         self.clock = service.clock
+        self.origin = service.origin
+        self.listen_to_entries = service.listen_to_feed
         self.reads: Reads = service
         master_file = config.security.hmac_master_file
         self.hmac_master = None if master_file is None else read_master(Path(master_file))
@@ -139,6 +144,8 @@ class NodeVisit(Visit):
         self._service = service
         self._entry = OrderEntry(service, caller, client.answer)
         self._subscriptions: dict[Place, Subscription] = {}
+        self._canceling: asyncio.Task[tuple[OrderEvent, ...]] | None = None
+        """Cancels most orders of the mass cancel that a session waits to enter."""
 
     # Commands.
 
@@ -167,6 +174,8 @@ class NodeVisit(Visit):
         self._desk.stale_notices.closed(self.client.outlet)
         self._desk.delivery.figures.dropped += self.client.outlet.has_fallen_behind
         await self._entry.close()
+        if self._canceling is not None:
+            await self._canceling
 
     async def _cancel_all(self, command: CancelAll) -> None:
         for pause_s in _PAUSES_S:
@@ -176,6 +185,38 @@ class NodeVisit(Visit):
                 await self._service.submit([command], wait_s=0.0)
                 return
         raise BusyError("the intake stays full")
+
+    # The commands of a FIX session. It waits where other clients are refused, and finds its answers in the state.
+
+    def has_room(self, outstanding: int) -> bool:
+        return outstanding < self._limits.max_outstanding_per_connection
+
+    def enter_for_session(self, account: str, step: SessionCommand, request: Command | None) -> int:
+        """Returns the sequence of `step`. `request` is the command of a SessionRequest, and was counted as a request.
+
+        Raises:
+            BusyError, StorageFullError: call again later, with the same arguments.
+            ProblemError: the caller may not send the request.
+        """
+        if request is not None:
+            self.caller.check_current()
+            self.caller.check_command(request)
+        if isinstance(request, CancelAll) and isinstance(step, SessionRequest):
+            step = step._replace(canceled_before=self._canceled_before(request) or None)
+        sequence = self._service.enter_for_session(account, step, request)
+        if request is not None:
+            self._canceling = None
+            self.caller.count_orders(request)
+        return sequence
+
+    def _canceled_before(self, command: CancelAll) -> int:
+        if self._canceling is None:
+            if not is_large(self._service, command):
+                return 0
+            self._canceling = asyncio.create_task(cancel_before(self._service, command, 0.0))
+        if not self._canceling.done():
+            raise BusyError("most orders are canceled one by one first", _LOOK_AGAIN_S)
+        return len(self._canceling.result())
 
     # Feeds.
 

@@ -6,7 +6,7 @@ stops a node that was frozen or cut off, and commands that still waited in an in
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from raftbook.engine.list_commands import new_list, requests_of
 from raftbook.engine.order_commands import (
@@ -48,7 +48,7 @@ from raftbook.vocabulary.commands import (
     SessionRequest,
 )
 from raftbook.vocabulary.event_bytes import array_head, order_names
-from raftbook.vocabulary.types import MOST_SESSIONS, MOST_SESSIONS_OF_ACCOUNT, Reason, SessionAction
+from raftbook.vocabulary.types import Reason, SessionAction
 
 if TYPE_CHECKING:
     from raftbook.engine.sessions.session import Session
@@ -143,9 +143,7 @@ def _refusal_of_logon(
         if session is None or not session.is_held_by(command.origin, command.ticket):
             return Reason.STALE_CONNECTION
         return None if session.outbox.allows(command.next_outgoing) else Reason.WRONG_NUMBER
-    of_account = sessions.by_account.get(command.account, [])
-    is_full = len(sessions.by_id) >= MOST_SESSIONS or len(of_account) >= MOST_SESSIONS_OF_ACCOUNT
-    return Reason.TOO_MANY_SESSIONS if session is None and is_full else None
+    return Reason.TOO_MANY_SESSIONS if session is None and not sessions.has_room_for(command.account) else None
 
 
 def _mark(state: State, sessions: Sessions, session: Session, command: SessionMark) -> None:
@@ -215,7 +213,7 @@ def _request(state: State, sessions: Sessions, session: Session, command: Sessio
         _reject(state, Reason.WRONG_NUMBER)
         return None
     session.next_incoming = command.next_incoming
-    sessions.begin_request(session, command.command, command.name)
+    sessions.begin_request(session, command.command, command.name, command.canceled_before or 0)
     named = _carry_out(state, sessions, session, command)
     sessions.end_request()
     return named
@@ -336,4 +334,14 @@ def _other_field(command: SessionRequest, order: Order) -> str | None:
         return "type"
     if command.time_in_force is not None and int(command.time_in_force) != order.time_in_force:
         return "time in force"
+    if command.post_only is None and command.self_trade_prevention is None and command.trailing_percent is None:
+        return None
+    terms: Any = order.state()
+    if command.post_only is not None and command.post_only != terms.post_only:
+        return "post-only flag"
+    if command.self_trade_prevention is not None and command.self_trade_prevention != terms.self_trade_prevention:
+        return "self-trade prevention"
+    wanted, percent = command.trailing_percent, terms.trailing_percent
+    if wanted is not None and (percent is None or wanted.in_lowest_terms() != percent.in_lowest_terms()):
+        return "trailing percent"
     return None

@@ -18,6 +18,7 @@ Production does so from one asyncio loop (`NodeService`), the simulator from its
 
 from __future__ import annotations
 
+import contextlib
 import random
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
@@ -31,6 +32,7 @@ from raftbook.errors import (
     NotEnabledError,
     ProtocolError,
     StateDivergedError,
+    StorageFullError,
 )
 from raftbook.intake import Intake, IntakeLimits
 from raftbook.member.clocks import Clocks
@@ -38,6 +40,7 @@ from raftbook.member.cluster_identity import ClusterIdentity
 from raftbook.member.digest_comparison import Claim, Difference, DigestComparison
 from raftbook.member.gossip import Gossip
 from raftbook.member.lone_writes import LoneWrites
+from raftbook.member.lost_connections import LostConnections
 from raftbook.member.releases import BEFORE_LEVELS, check_level, why_not
 from raftbook.member.replica import Replica, ReplicaObserver
 from raftbook.member.room import Room
@@ -70,7 +73,7 @@ from raftbook.replication.storage.storage_space import DEFAULT_MARGIN_BYTES, Sto
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.cbor import encode_item
-from raftbook.vocabulary.command_bytes import first_level
+from raftbook.vocabulary.command_bytes import encode_logged, first_level
 from raftbook.vocabulary.commands import (
     OF_TRADERS,
     AddNode,
@@ -78,6 +81,9 @@ from raftbook.vocabulary.commands import (
     PromoteNode,
     RaiseLevel,
     RemoveNode,
+    SessionCommand,
+    SessionLogon,
+    SessionRequest,
 )
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -174,6 +180,9 @@ class Member:
         self._digests = DigestComparison(node_id)
         self.room = Room(node_id, settings.storage_margin_bytes)
         self._clocks = Clocks(node_id)
+        self._lost_connections = LostConnections(folder.origin)
+        self._last_logoff = 0
+        """The sequence of the last logoff that this member has made for another node."""
         self._without_clock: set[str] = set()
         """Peers of an earlier release, which neither tell their wall clock nor understand ours."""
         self._last_snapshot_index = folder.state.index
@@ -322,6 +331,15 @@ class Member:
             encoded.append((account, encode_command(command, not_after)))
         return encoded
 
+    def encoded_for_session(self, step: SessionCommand, request: Command | None) -> bytes:
+        """As `encoded`. `request` becomes the command of a SessionRequest. It and a logon get a time limit."""
+        not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
+        if isinstance(step, SessionLogon):
+            return encode_logged(step._replace(not_after=not_after))
+        if isinstance(step, SessionRequest) and request is not None:
+            return encode_logged(step._replace(command=encode_command(request, not_after)))
+        return encode_logged(step)
+
     def _check_enabled(self, command: Command) -> None:
         """Raises as `submit` does if the cluster cannot execute the command yet."""
         exchange = self.state.exchange
@@ -368,6 +386,7 @@ class Member:
         if peer in self.heard and hello.protocol_version >= CLUSTER_ID_VERSION:
             self._transport.send(peer, LogReminder(self.heard[peer].report.commit_index))
         self._gossip.connected(peer)
+        self._lost_connections.connected(peer, hello.start)
         if hello.protocol_version < WALL_CLOCK_VERSION:
             self._without_clock.add(peer)
         else:
@@ -386,6 +405,7 @@ class Member:
     def disconnected(self, peer: str) -> None:
         self.identity.disconnected(peer)
         self._gossip.disconnected(peer)
+        self._lost_connections.disconnected(peer)
         self._digests.forget(peer)
         self.raft.disconnected(peer)
 
@@ -406,6 +426,7 @@ class Member:
                 self.raft.pause(peer)
             else:
                 self.raft.resume(peer)
+                self._lost_connections.heard(peer)  # A full node closes its connections, and cannot log that.
             self._digests.claimed(peer, Claim(message.digest_index, message.digest))
             self._compare_digests()
         elif type(message) is WallClock:
@@ -529,8 +550,20 @@ class Member:
             self._propose_configuration(self._settings.founders)
         if self.raft.leads and self.storage_full and self._voters_with_room:
             self.raft.hand_over(among=self._voters_with_room)
+        self._log_off_lost_connections()
 
     # What it does then.
+
+    def _log_off_lost_connections(self) -> None:
+        if not self.raft.ready_to_propose:
+            self._lost_connections.follow()
+            return
+        exchange = self.state.exchange
+        logoffs = self._lost_connections.logoffs(exchange.sessions.by_id.values())
+        if logoffs and exchange.watermarks.get(self.origin, 0) >= self._last_logoff:
+            with contextlib.suppress(BusyError, StorageFullError):  # The next report tries again.
+                for logoff in logoffs:
+                    self._last_logoff = self.submit_encoded([("", encode_logged(logoff))])
 
     def _tell_wall_clock(self, peers: tuple[str, ...]) -> None:
         informed = tuple(peer for peer in peers if peer not in self._without_clock)

@@ -546,7 +546,8 @@ class SessionRequest(NamedTuple):
     """Executes `command` for the session: a NewOrder, NewList, CancelOrder, ReplaceOrder or CancelAll of its account.
 
     `next_incoming` is the number after that of the client's message. `name` is the name of the request. A cancel or
-    replace gives it to the order, and is refused if the order differs in one of the last four fields.
+    replace gives it to the order, and is refused if the order differs in one of the terms from `symbol` on.
+    `canceled_before` counts the orders that the node has canceled one by one, before a large CancelAll.
     """
 
     session_id: Count
@@ -558,6 +559,10 @@ class SessionRequest(NamedTuple):
     side: Side | None = None
     order_type: OrderType | None = None
     time_in_force: TimeInForce | None = None
+    post_only: bool | None = None
+    self_trade_prevention: SelfTradePrevention | None = None
+    trailing_percent: Annotated[Number, _TRAILING_PERCENT] | None = None
+    canceled_before: Count | None = None
 
 
 class SessionRefusal(NamedTuple):

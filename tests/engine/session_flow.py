@@ -8,6 +8,7 @@ from raftbook.engine import CancelOrder, Malformed, NewOrder, OrderType, Replace
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import (
     OF_TRADERS,
+    CancelAll,
     SessionControl,
     SessionLogoff,
     SessionLogon,
@@ -15,7 +16,14 @@ from raftbook.vocabulary.commands import (
     SessionRefusal,
     SessionRequest,
 )
-from raftbook.vocabulary.types import DAY_NS, MOST_SESSIONS_OF_ACCOUNT, SessionAction, SessionType
+from raftbook.vocabulary.types import (
+    DAY_NS,
+    MOST_SESSIONS_OF_ACCOUNT,
+    Number,
+    SelfTradePrevention,
+    SessionAction,
+    SessionType,
+)
 from tests.engine.dense_flow import ACCOUNTS, SYMBOLS
 
 if TYPE_CHECKING:
@@ -84,8 +92,12 @@ class SessionFlow:
                 command = command._replace(order_id=None, client_order_id=numbers.choice(known))
             if self._now_and_then(0.15):
                 words = {"symbol": SYMBOLS, "side": Side, "order_type": OrderType, "time_in_force": TimeInForce}
+                words |= {"post_only": (False, True), "self_trade_prevention": SelfTradePrevention}
+                words |= {"trailing_percent": (Number(1, 0), Number(50, 2))}
                 name = numbers.choice([*words])
                 expected = {name: numbers.choice([*words[name]])}
+        elif isinstance(command, CancelAll):
+            expected = {"canceled_before": numbers.choice((None, 7))}
         elif isinstance(command, NewOrder) and self._now_and_then(0.05):
             command = command._replace(client_order_id=numbers.choice(known))
         name = numbers.choices((f"r{self._count}", numbers.choice(known), None), (17, 2, 1))[0]

@@ -53,7 +53,7 @@ def test_the_bytes_of_the_commands_never_change():
     assert [type(command) for command in ONE_OF_EACH] == [*SESSION_COMMANDS.values()]
     assert [cbor2.loads(encode_logged(command)) for command in ONE_OF_EACH] == [
         [1, 101, "alice", "desk2", 1, 0, "n1.1", 7, False, True, None, None],
-        [1, 102, 1, 1, 3, cbor2.dumps([1, 3, "alice", None, None, None]), "q1", None, None, None, None],
+        [1, 102, 1, 1, 3, cbor2.dumps([1, 3, "alice", None, None, None]), "q1", *[None] * 8],
         [1, 103, 1, 1, 4, "no such side"],
         [1, 104, 1, 1, 4, 2, True],
         [1, 105, 1, 1, 5, 4, True],

@@ -296,7 +296,8 @@ class MemoryNode(NodeService):
                     one._transport.connected = tuple(sorted((*one._transport.connected, peer.node_id)))
                 for one, peer in ((self, other), (other, self)):
                     name = self.config.cluster.name
-                    one.on_connected(peer.node_id, Hello(PROTOCOL_VERSION, name, peer.node_id, 1, peer.is_fresh(), 1))
+                    hello = Hello(PROTOCOL_VERSION, name, peer.node_id, peer._folder.start, peer.is_fresh(), 1)
+                    one.on_connected(peer.node_id, hello)
 
     def disconnect(self, *peers: str) -> None:
         """These nodes lose all their connections."""

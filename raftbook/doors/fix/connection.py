@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator
+from math import inf
 from typing import Protocol
 
 from structlog import get_logger
@@ -12,7 +13,6 @@ from structlog import get_logger
 from raftbook.desk.feeds.alarm import Alarm
 from raftbook.doors.fix.protocol.codec import Outgoing
 from raftbook.doors.fix.protocol.logon import Logon
-from raftbook.doors.fix.protocol.service import Service
 from raftbook.doors.fix.protocol.session import Now, Session
 from raftbook.server.connection import ClientConnection, ServerState
 from raftbook.server.formats.problems import unexpected
@@ -21,7 +21,13 @@ from raftbook.server.quota import Share
 _log = get_logger()
 
 
-class OpenService(Service, Protocol):
+class OpenService(Protocol):
+    def log_on(self, logon: Logon, /) -> None:
+        """Accepts or refuses a Logon of a caller that the door has checked, now or in a later `review`."""
+
+    def review(self) -> float:
+        """Called before each poll of the session, and when that has ended. Returns when to poll again."""
+
     async def close(self) -> None:
         """Called once, when the connection is gone."""
 
@@ -39,7 +45,7 @@ class Host(Protocol):
 
 
 class FixConnection(ClientConnection):
-    """`logon` is the latest one that the host was asked about. The host sets `service` when it accepts one."""
+    """`logon` is the latest one that the host was asked about. The host sets `service` when it admits its caller."""
 
     def __init__(self, host: Host, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
@@ -67,7 +73,8 @@ class FixConnection(ClientConnection):
             self.loop.call_soon(self._poll_when_woken)
 
     def wake_in(self, delay_s: float) -> None:
-        self._alarm.set(self.loop.time() + delay_s, self._poll)
+        if not self.session.is_closed:
+            self._alarm.set(self.loop.time() + delay_s, self._poll)
 
     def log_out(self, reason: str) -> None:
         self.session.log_out(reason)
@@ -106,6 +113,7 @@ class FixConnection(ClientConnection):
         self._host.disconnected(self)
         service, self.service = self.service, None
         if service is not None:
+            service.review()
             self.state.run(service.close())
         log = _log.warning if service is None else _log.info
         log("FIX connection closed", reason=self.session.end_reason, **self._names())
@@ -126,13 +134,17 @@ class FixConnection(ClientConnection):
             self.cut("the node had an internal error")
 
     def _serve(self) -> None:
-        session, now = self.session, self.now()
+        session, service = self.session, self.service
+        review_at_s = inf if service is None else service.review()
+        now = self.now()
         if data := session.poll(now, has_room=self.writable.is_set()):
             self.transport.write(data)
         for note in session.notes:
             _log.warning("FIX client at fault", detail=note, **self._names())
         session.notes.clear()
         if session.is_closed:
+            if service is not None:
+                service.review()  # The logoff need not wait until the client has read everything.
             self.transport.close()
             return
         if fault := self._count_held_bytes():
@@ -144,7 +156,7 @@ class FixConnection(ClientConnection):
         if session.due_at_s <= now.monotonic_s:
             self.wake()
         else:
-            self._alarm.set(session.due_at_s, self._poll)
+            self._alarm.set(min(session.due_at_s, review_at_s), self._poll)
         if (logon := session.take_logon()) is not None:
             self.logon = logon
             self._host.decide(self, logon)

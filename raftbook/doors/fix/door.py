@@ -6,6 +6,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 from functools import partial
+from itertools import count
 from typing import Final
 
 from structlog import get_logger
@@ -13,10 +14,10 @@ from structlog import get_logger
 from raftbook.desk.caller import Caller
 from raftbook.desk.feeds.alarm import Alarm
 from raftbook.desk.node_desk import NodeDesk
-from raftbook.doors.fix.connection import FixConnection
+from raftbook.doors.fix.connection import FixConnection, OpenService
 from raftbook.doors.fix.market_data import MarketData
 from raftbook.doors.fix.protocol.logon import Logon, Purpose
-from raftbook.doors.fix.protocol.service import OwnNumbers
+from raftbook.doors.fix.trading import Trading
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.listening import Acceptor
 from raftbook.security.client_addresses import source_of
@@ -47,6 +48,10 @@ class FixDoor:
         self._connections: set[FixConnection] = set()
         self._logged_on: dict[tuple[str, str], FixConnection] = {}
         """By their two CompIDs."""
+        self._tickets = count(1)
+        self._tradings: list[Trading] = []
+        """Also those without a connection, until their logoff is on its way."""
+        desk.listen_to_entries(self._tell_tradings, lambda: bool(self._tradings))
 
     # Listening.
 
@@ -66,6 +71,8 @@ class FixDoor:
     def _review(self) -> None:
         now = asyncio.get_running_loop().time()
         self._alarm.set(now + REVIEW_S, self._review)
+        self._tell_tradings()  # A logoff may wait for room in the intake.
+        self._tradings = [trading for trading in self._tradings if not trading.is_done]
         trouble = self._desk.trouble
         if trouble is not None:
             self.disconnect(trouble)
@@ -110,14 +117,22 @@ class FixDoor:
                 else:
                     connection.loop.call_later(problem.retry_after_s, self.decide, connection, logon)
                 return
-            if logon.purpose is not Purpose.MARKET_DATA:
-                text = f"trading and drop copy sessions are not served yet; use {self.comp_id}-MD for market data"
-                session.refuse(text, logout_number=1)
-                return
             self._replace_older(connection, logon)
-            connection.service = MarketData(self._desk, caller, connection)
+            connection.service = self._service_of(connection, caller, logon)
             _log.info("FIX logon", sender=logon.sender, target=logon.target, caller=caller.name)
-        session.accept(connection.now(), connection.service, OwnNumbers())
+        connection.service.log_on(logon)
+
+    def _service_of(self, connection: FixConnection, caller: Caller, logon: Logon) -> OpenService:
+        if logon.purpose is Purpose.MARKET_DATA:
+            return MarketData(self._desk, caller, connection)
+        trading = Trading(self._desk, caller, connection, logon, next(self._tickets))
+        self._tradings.append(trading)
+        return trading
+
+    def _tell_tradings(self) -> None:
+        """O(sessions at this node)."""
+        for trading in self._tradings:
+            trading.hear_of_entries()
 
     def _caller_of(self, connection: FixConnection, logon: Logon) -> Caller:
         """Raises ProblemError."""

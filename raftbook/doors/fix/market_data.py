@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import inf
 from typing import Final
 
 from raftbook.desk.caller import Caller
@@ -12,6 +13,7 @@ from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.fix.connection import FixConnection
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import Message
+from raftbook.doors.fix.protocol.logon import Logon
 from raftbook.doors.fix.protocol.market import (
     BookChannel,
     NotServedError,
@@ -24,7 +26,7 @@ from raftbook.doors.fix.protocol.market import (
     unpacked,
     wish_of,
 )
-from raftbook.doors.fix.protocol.service import OTHER_REASON, UNKNOWN_ID, Reject
+from raftbook.doors.fix.protocol.service import OTHER_REASON, UNKNOWN_ID, OwnNumbers, Reject
 from raftbook.errors import ProblemError
 from raftbook.near_names import check_symbol
 from raftbook.server.formats.frames import Encoding
@@ -78,6 +80,12 @@ class MarketData:
         self._connection = connection
         outlet = Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)
         self._visit = desk.visit(caller, Client(outlet))
+
+    def log_on(self, _logon: Logon, /) -> None:
+        self._connection.session.accept(self._connection.now(), self, OwnNumbers())
+
+    def review(self) -> float:
+        return inf
 
     def may_take(self, _message: Message, /) -> bool:
         return count_request(self._visit.caller, self._connection)

@@ -14,7 +14,7 @@ from raftbook.engine.sessions.session import Session
 from raftbook.engine.state.event_writer import Observer, write_order
 from raftbook.vocabulary.codes import FILLED, MASS_CANCELED, NONE, ORDER_ACCEPTED, SESSION_CHANGED, TRADE
 from raftbook.vocabulary.event_bytes import NIL, SHORT_ARRAY, encode_plain, write_integer
-from raftbook.vocabulary.types import MAX_INTEGER, SESSIONS_KEPT_NS, Reason
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_SESSIONS, MOST_SESSIONS_OF_ACCOUNT, SESSIONS_KEPT_NS, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.state.event_writer import Journal
@@ -48,6 +48,7 @@ class Sessions(Observer):
 
     __slots__ = (
         "_asker",
+        "_canceled_before",
         "_changed",
         "_changed_at",
         "_command",
@@ -73,6 +74,7 @@ class Sessions(Observer):
         # The request at work.
         self._asker: Session | None = None
         self._command = b""
+        self._canceled_before = 0
         self._name: str | None = None
         self.to_rename: int = NONE
         """The order that gets the name of the request with its next event."""
@@ -93,6 +95,10 @@ class Sessions(Observer):
             if session.suffix == suffix and session.session_type == session_type:
                 return session
         return None
+
+    def has_room_for(self, account: str) -> bool:
+        """Whether a logon may create one more session of the account."""
+        return len(self.by_id) < MOST_SESSIONS and len(self.by_account.get(account, [])) < MOST_SESSIONS_OF_ACCOUNT
 
     def records(self) -> list[SessionRecord]:
         """All sessions, by id. O(sessions)."""
@@ -171,11 +177,12 @@ class Sessions(Observer):
 
     # Reports.
 
-    def begin_request(self, session: Session, command: bytes, name: str | None) -> None:
+    def begin_request(self, session: Session, command: bytes, name: str | None, canceled_before: int) -> None:
         """Until `end_request`, new orders belong to this session, and it gets the answers."""
         self._asker = session
         self._command = command
         self._name = name
+        self._canceled_before = canceled_before
 
     def end_request(self) -> None:
         self._asker = None
@@ -254,7 +261,8 @@ class Sessions(Observer):
 
     def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
         if self._asker is not None:
-            fields: list[object] = [self._name, None, None, None, self._command, None, False, canceled_count]
+            count = min(canceled_count + self._canceled_before, MAX_INTEGER)
+            fields: list[object] = [self._name, None, None, None, self._command, None, False, count]
             self._deliver(journal, self._asker, self._write(journal, MASS_CANCELED, None, fields))
 
     def add_note(self, journal: Journal, session: Session, note: str) -> None:

@@ -21,7 +21,15 @@ from raftbook.vocabulary.events import (
     Trade,
 )
 from raftbook.vocabulary.records import SessionRecord
-from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus, Reason, SessionAction, SessionType
+from raftbook.vocabulary.types import (
+    LIVE_STATUSES,
+    EventKind,
+    OrderStatus,
+    Reason,
+    SessionAction,
+    SessionType,
+    with_lowest_terms,
+)
 
 WEEK_NS: Final = 7 * 24 * 60 * 60 * 10**9
 
@@ -226,8 +234,10 @@ class NaiveSessions:
         refuse_unless(all(one.name != request.name for one in session.names), Reason.DUPLICATE_CLIENT_ORDER_ID)
         if order is None:
             raise RefusedError(Reason.UNKNOWN_ORDER)
-        for name in ("symbol", "side", "order_type", "time_in_force") if order.is_live else ():
-            refuse_unless(getattr(request, name) in (None, getattr(order.command, name)), Reason.INVALID_ORDER)
+        terms = ("symbol", "side", "order_type", "time_in_force", "post_only", "self_trade_prevention")
+        for name in (*terms, "trailing_percent") if order.is_live else ():
+            wanted, actual = with_lowest_terms([getattr(request, name), getattr(order.state(), name)])
+            refuse_unless(wanted in (None, actual), Reason.INVALID_ORDER)
         self._to_rename = None if request.name is None else order
 
     # Reports.
@@ -262,7 +272,8 @@ class NaiveSessions:
                 told = {"order": event.order, "reason": event.reason, "duplicate": event.duplicate}
                 self._report([session], event.kind, number, **told, **of_request)
             elif isinstance(event, MassCanceled):
-                self._report([session], event.kind, number, canceled_count=event.canceled_count, **of_request)
+                count = min(event.canceled_count + (request.canceled_before or 0), LARGEST)
+                self._report([session], event.kind, number, canceled_count=count, **of_request)
 
     def _give_name(self, event: OrderEvent, order: NaiveOrder | None) -> str | None:
         """Returns the name that the order has lost."""

@@ -6,95 +6,23 @@ import asyncio
 import json
 import random
 import re
-import socket
-import time
 from datetime import UTC, datetime
 
 import pytest
 from typer.testing import CliRunner
 
 from cli.main import app
-from raftbook.doors.fix.door import FixDoor
-from raftbook.process.node_app import server_of
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls, client_context
-from raftbook.vocabulary.commands import CancelAll, NewOrder, RevokeKey, SetStatus
-from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce, TradingStatus
+from raftbook.vocabulary.commands import CancelAll, RevokeKey, SetStatus
+from raftbook.vocabulary.types import Number, Side, TradingStatus
 from tests.support.certificates import files_of, make_certificates
-from tests.support.fix_text import has, stamp, texts_of, wire
+from tests.support.fix_text import has
+from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ACME, ALICES_READER, BOB, KEYS, config_with_keys
-from tests.support.memory_node import MemoryNode, make_config
-from tests.support.server import free_listener
+from tests.support.memory_node import make_config
 
 BOOK = "35=V|262={}|263=1|264={}|267=3|269=0|269=1|269=2|146=1|55=ACME"
-
-
-class Client:
-    def __init__(self, reader, writer, sender: str, target: str) -> None:
-        self.reader, self.writer, self.names, self.number = reader, writer, f"49={sender}|56={target}", 0
-
-    def send(self, text: str) -> None:
-        self.number += 1
-        self.writer.write(wire(f"{text}|{self.names}|34={self.number}|52={stamp(time.time())}"))
-
-    async def next(self) -> str:
-        """Empty at the end."""
-        try:
-            data = await self.reader.readuntil(b"\x0110=") + await self.reader.readexactly(4)
-        except (asyncio.IncompleteReadError, ConnectionError):
-            return ""
-        return re.sub(r"\|34=\d+", "", texts_of(data)[0])
-
-    async def ask(self, *texts: str) -> list[str]:
-        """All that comes before the answer to a TestRequest, or before the end."""
-        await asyncio.sleep(0.01)
-        for text in (*texts, "35=1|112=end"):
-            self.send(text)
-        found = []
-        while (text := await self.next()) not in ("35=0|112=end", ""):
-            found.append(text)
-        return found
-
-
-class Venue:
-    def __init__(self, config=None, tls=None) -> None:
-        self.node = MemoryNode(config)
-        self.node.execute(ACME)
-        self.server = server_of(self.node, tls)
-        self.door = FixDoor(self.server.server_state.app.desk, self.server, self._bind)
-        self._writers = []
-
-    def _bind(self):
-        listener = free_listener()
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-        self.address = listener.getsockname()
-        return listener
-
-    async def __aenter__(self):
-        self.door.start()
-        self._serving = asyncio.create_task(self.server.serve([]))
-        return self
-
-    async def __aexit__(self, *_):
-        self.door.stop()
-        for writer in self._writers:
-            writer.transport.abort()
-        self.server.should_exit = True
-        await self._serving
-
-    async def connect(self, sender="alice", target="RAFTBOOK-MD", **options) -> Client:
-        reader, writer = await asyncio.open_connection(*self.address, **options)
-        self._writers.append(writer)
-        return Client(reader, writer, sender, target)
-
-    async def log_on(self, sender="alice", more="", **options) -> Client:
-        client = await self.connect(sender, **options)
-        assert await client.ask(f"35=A|98=0|108=3600{more}") == ["35=A|98=0|108=3600"]
-        return client
-
-    def order(self, side: Side, price: int, quantity: int, **more) -> None:
-        terms = (side, OrderType.LIMIT, TimeInForce.GTC, Number(price, 0), Number(quantity, 0))
-        self.node.execute(NewOrder("ACME", side.label, f"o{self.node.taken}", *terms, **more))
 
 
 async def test_requests_and_their_answers():
@@ -185,7 +113,6 @@ async def test_logon_with_keys_over_tls(tmp_path):
             ("alice@2", "RAFTBOOK-MD", own, "Password (554)"),
             ("alice", "RAFTBOOK-MD", login(BOB), "not for alice"),
             ("alice", "RAFTBOOK", login(ALICES_READER, target="RAFTBOOK"), "needs a trade key"),
-            ("bob", "RAFTBOOK", login(BOB, "bob", "RAFTBOOK"), "not served yet"),
         ):
             (logout,) = await (await venue.connect(sender, target, **options)).ask(f"35=A|108=9{more}")
             assert logout.startswith("35=5")
@@ -195,6 +122,10 @@ async def test_logon_with_keys_over_tls(tmp_path):
         assert await first.next() == ""
         venue.node.execute(RevokeKey(ALICES_READER.key_id))
         assert ("was revoked" in await second.next(), await second.next()) == (True, "")
+        trader = await venue.log_on("bob", login(BOB, "bob", "RAFTBOOK"), target="RAFTBOOK", **options)
+        assert has((await trader.ask("35=D|11=a|55=ACME|54=1|38=5|40=2|44=100"))[0], "150=0|1=bob")
+        venue.node.execute(RevokeKey(BOB.key_id))
+        assert ("was revoked" in await trader.next(), await trader.next()) == (True, "")
 
 
 async def test_a_node_in_trouble_closes_without_logout_and_does_not_listen():

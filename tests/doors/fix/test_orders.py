@@ -4,14 +4,23 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.doors.fix.protocol import reports
 from raftbook.doors.fix.protocol.codec import FieldError, parse
+from raftbook.doors.fix.protocol.notes import note_of
 from raftbook.doors.fix.protocol.orders import Refusal, request_of
+from raftbook.doors.fix.protocol.reports import message_of
 from raftbook.engine.exchange import Exchange
 from raftbook.vocabulary import decode_command, encode_command
-from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit, Entry, Run
-from raftbook.vocabulary.events import MassCanceled, OrderEvent, Rejection, Trade
-from raftbook.vocabulary.types import NEWEST_LEVEL, Number
+from raftbook.vocabulary.commands import (
+    AddAsset,
+    AddInstrument,
+    Deposit,
+    Entry,
+    Run,
+    SessionLogon,
+    SessionRefusal,
+    SessionRequest,
+)
+from raftbook.vocabulary.types import NEWEST_LEVEL, Number, SessionType
 from tests.support.fix_text import has
 
 NOW_NS = 1_800_000_000 * 10**9
@@ -30,42 +39,33 @@ def request(text: str):
 
 
 class Venue:
+    """One session of alice."""
+
     def __init__(self) -> None:
-        self.exchange, self.orders = Exchange(feature_level=NEWEST_LEVEL), {}
+        self.exchange = Exchange(feature_level=NEWEST_LEVEL)
         money = {"base_asset": "ACME", "quote_asset": "USD", "taker_fee": Number(1, 1)}
         acme = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0), **money)
         deposits = [Deposit("alice", asset, Number(10_000, 0), asset) for asset in ("ACME", "USD")]
-        self.execute(AddAsset("ACME", 0), AddAsset("USD", 2), acme, *deposits)
+        logon = SessionLogon("alice", None, SessionType.TRADING, 0, "n1.1", 1)
+        self.read = 1
+        self.execute(AddAsset("ACME", 0), AddAsset("USD", 2), acme, *deposits, logon)
 
-    def execute(self, *commands, later_ns=0):
+    def execute(self, *commands, later_ns=0) -> list[str]:
+        """Returns the new reports."""
         index = self.exchange.log_index + 1
-        executions = self.exchange.apply(index, Entry(NOW_NS + later_ns, (Run(f"n{index}", 1, commands),)))
-        return [event for execution in executions for event in execution.events]
+        self.exchange.apply(index, Entry(NOW_NS + later_ns, (Run(f"n{index}", 1, commands),)))
+        outbox = self.exchange.sessions.get(1).outbox
+        new, self.read = range(self.read, outbox.end), outbox.end
+        found = [message_of(outbox.report(number), "alice", self.exchange.instruments) for number in new]
+        return [f"35={report.kind}|{report.body}".replace("\x01", "|") for report in found]
 
     def answers(self, text: str) -> list[str]:
-        asked = request(text)
+        asked, numbers = request(text), (1, 1, self.exchange.log_index + 1)
         if isinstance(asked, Refusal):
-            found = reports.refusal_reports(asked, "7-1", NOW_NS, "alice")
-        else:
-            assert decode_command(encode_command(asked.command)) == asked.command
-            original = getattr(asked.command, "client_order_id", None) if text[3] in "FG" else None
-            names = reports.Names(asked.client_order_id, original) if text[3] in "FGq" else None
-            found = [report for event in self.execute(asked.command) for report in self.reports_of(event, names)]
-        return [f"35={report.kind}|{report.body}".replace("\x01", "|") for report in found if report is not None]
-
-    def reports_of(self, event, names):
-        instrument = self.exchange.instruments["ACME"]
-        if isinstance(event, Rejection):
-            yield from reports.refusal_reports(reports.refusal_of(event, names), "7-1", NOW_NS, "alice", event.order)
-        elif isinstance(event, MassCanceled):
-            yield reports.mass_cancel_report(event, "7-1", names.current)
-        elif isinstance(event, OrderEvent):
-            self.orders[event.order.order_id] = event.order
-            yield reports.order_report(event, "7-1", instrument, names if names and names.original else None)
-        elif isinstance(event, Trade):
-            for order_id in (event.maker_order_id, event.taker_order_id):
-                self.orders[order_id] = reports.after_trade(self.orders[order_id], event)
-                yield reports.trade_report(event, self.orders[order_id], "7-1", instrument)
+            return self.execute(SessionRefusal(*numbers, note_of(asked)))
+        raw = encode_command(asked.command)
+        assert decode_command(raw) == asked.command
+        return self.execute(SessionRequest(*numbers, raw, asked.client_order_id, *(asked.terms or ())))
 
 
 CASES = {
@@ -73,7 +73,7 @@ CASES = {
     "copy": ([BUY, BUY], ["150=I|17=0|39=0"]),
     "trade": (
         [BUY + "|111=2", SELL],
-        ["150=0", "150=F|39=1|17=7-1B|31=100.00|32=2|851=1|527=1|151=3|6=100.00", "39=2|17=7-1S|851=2|12=0.20|13=3"],
+        ["150=0", "150=F|39=1|17=3-2B|31=100.00|32=2|851=1|527=1|151=3|6=100.00", "39=2|17=3-2S|851=2|12=0.20|13=3"],
     ),
     "replace": ([BUY, "35=G|11=a2|41=a|38=7"], ["150=5|11=a2|41=a|38=7|44=100.00"]),
     "replace to zero": ([BUY, "35=G|11=a2|41=a|38=0"], ["150=4|39=4|151=0|58=replaced_to_zero"]),
@@ -89,8 +89,8 @@ CASES = {
     "trailing": ([BUY, SELL, TRAIL], ["150=0|40=P|18=a|211=-150|836=1|636=N", "150=D|636=N|58=trailing"]),
     "bracket": ([BRACKET], ["150=0|66=l|11=a", "11=p|38=2|636=N", "11=s|40=3|636=N"]),
     "exits start": ([BRACKET, SELL], ["150=0", "150=F", "150=F", "11=p|150=D|636=Y", "11=s|150=D|636=N"]),
-    "basket": ([BRACKET.replace("69=OTOCO|", "")], [f"150=8|103=11|66=l|17=7-1.{place}" for place in "123"]),
-    "refused list": ([BRACKET.replace("38=2", "38=999")], [f"103=3|66=l|11={name}" for name in "aps"]),
+    "basket": ([BRACKET.replace("69=OTOCO|", "")], ["35=N|66=l|431=7|73=3|103=11"]),
+    "refused list": ([BRACKET.replace("38=2", "38=999")], ["35=N|103=3|66=l|11=a|11=p|11=s|39=8"]),
     "mass cancel": ([BUY, "35=q|11=q|530=1|55=ACME|54=1"], ["150=4|11=a", "35=r|11=q|530=1|531=1|533=1"]),
     "mass cancel of nothing": (["35=q|11=q|530=1|55=NONE"], ["35=r|531=0|532=1"]),
     "mass cancel by product": (["35=q|11=q|530=3"], ["35=r|530=3|531=0|532=0"]),
@@ -108,8 +108,8 @@ def test_answers_to_the_last_request(name):
 def test_expiry():
     venue = Venue()
     venue.answers(BUY)
-    (report,) = venue.reports_of(venue.execute(later_ns=10**14)[0], None)
-    assert has(report.body.replace("\x01", "|"), "150=C|39=C|151=0")
+    (report,) = venue.execute(later_ns=10**14)
+    assert has(report, "150=C|39=C|151=0")
 
 
 def test_reasons_of_refused_orders():
@@ -138,9 +138,18 @@ def test_faults_of_fields():
 
 def test_a_replace_cannot_change_other_terms():
     venue = Venue()
-    venue.answers(BUY)
-    venue.answers(TRAIL)
-    for order_id, same in ((1, "55=ACME|54=1|40=2|59=0"), (2, "40=P|18=a|836=1|211=150")):
-        assert request(f"35=G|11=b|41=a|{same}").terms.difference(venue.orders[order_id]) is None
+    for text in (BUY, SELL, TRAIL):
+        venue.answers(text)
+    for same in ("11=a2|41=a|55=ACME|54=1|40=2|59=0|7928=X", "11=t2|41=t|40=P|18=a|836=1|211=150"):
+        assert has(venue.answers(f"35=G|38=4|{same}")[0], "150=5")
     for other in ("55=B", "54=2", "40=1", "59=1", "18=6", "7928=N", "40=P|18=a|836=1|211=150"):
-        assert "cannot change" in request(f"35=G|11=b|41=a|{other}").terms.difference(venue.orders[1])
+        (answer,) = venue.answers(f"35=G|11=c|41=a|{other}")
+        assert (has(answer, "35=9|434=2"), "cannot change" in answer) == (True, True), other
+
+
+def test_a_note_keeps_what_a_refusal_repeats_and_cuts_only_what_does_not_fit():
+    venue = Venue()
+    for name in ("caf\xe9\\n", "x" * 256):
+        assert has(venue.answers(BUY.replace("11=a", f"11={name}"))[0], f"150=8|11={name}")
+    (answer,) = venue.answers(BRACKET.replace("ACME", "\xff" * 256).replace("11=a", "11=" + "\xe9" * 256))
+    assert has(answer, "35=N|66=l|11=p|11=s")

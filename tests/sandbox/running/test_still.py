@@ -203,6 +203,15 @@ def test_disconnect_and_reset_close_fix_connections(sandbox):
             assert connection.recv(1_000) == b""
 
 
+def test_a_fix_account_has_play_money(sandbox):
+    header = f"49=fixer|56=RAFTBOOK|52={stamp(time.time())}"
+    texts = ("35=A|34=1|108=300", "35=D|34=2|11=a|55=BTCUSDT|54=1|38=0.01|40=2|44=59000", "35=5|34=3")
+    with socket.create_connection(parse_address(sandbox.fix_address), timeout=60) as connection:
+        connection.sendall(b"".join(wire(f"{text}|{header}") for text in texts))
+        _, report, _ = texts_of(b"".join(iter(lambda: connection.recv(1_000), b"")))
+    assert "|150=0|" in report
+
+
 def test_what_cannot_be_done_is_refused_with_the_reason(sandbox, bot):
     bot.http.patch("/v1/instruments/ETHBTC", json={"status": "halted"})
     for path, body, told in (

@@ -7,6 +7,11 @@ logon.py        what a Logon asks for
 service.py      what a session needs from the rest: a service for its requests, and the numbers of its messages
 session.py      the rules of a session
 orders.py       requests about orders -> commands or refusals
-reports.py      events and refusals -> reports
+notes.py        refusals -> the text that the log keeps of them
+reports.py      the reports of an outbox -> messages
+status.py       questions about orders -> their answers
+steps.py        the commands that a connection puts into the log
+numbers.py      the outgoing numbers of a session in the log
+logged.py       a trading or drop copy session
 market.py       books, trades and instruments -> market data
 """

@@ -12,7 +12,6 @@ from typing import Final, NamedTuple, TypeVar
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import MISSING, SECOND_NS, WRONG_VALUE, FieldError, Message
 from raftbook.vocabulary.commands import NO_QUANTITY, CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
-from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import (
     CLIENT_LIST_ID_PATTERN,
     CLIENT_ORDER_ID_PATTERN,
@@ -98,7 +97,7 @@ _UNSUPPORTED: Final = (
 
 
 class Terms(NamedTuple):
-    """What a replace cannot change. None stands for what the request does not say."""
+    """What a replace cannot change. None stands for what the request does not say. A SessionRequest has them too."""
 
     symbol: str | None = None
     side: Side | None = None
@@ -107,13 +106,6 @@ class Terms(NamedTuple):
     post_only: bool | None = None
     self_trade_prevention: SelfTradePrevention | None = None
     trailing_percent: Number | None = None
-
-    def difference(self, order: OrderState) -> str | None:
-        """The detail of an `invalid_order`, or None if the order has these terms."""
-        for name, wanted in zip(self._fields, self, strict=True):
-            if wanted is not None and getattr(order, name) != wanted:
-                return f"a replace cannot change {name}; cancel the order, and enter a new one"
-        return None
 
 
 class OrderRequest(NamedTuple):
@@ -189,7 +181,12 @@ def _named(message: Message, kind: str, reference: str | None) -> Named:
     if kind != kinds.ORDER_MASS_CANCEL_REQUEST:
         return Named(name)
     symbol = message.name(tags.SYMBOL) if reference == ONE_SYMBOL else None
-    return Named(name, symbol, _known(message, tags.SIDE) if message.has(tags.SIDE) else None)
+    return Named(name, symbol, side_of(message))
+
+
+def side_of(message: Message) -> str | None:
+    """Where Side (54) is optional. Raises FieldError."""
+    return _known(message, tags.SIDE) if message.has(tags.SIDE) else None
 
 
 def _check_names(message: Message, named: Named, account: str) -> None:

@@ -1,21 +1,22 @@
-"""Turns events and refusals into reports. They have only tags and values of standard FIX 4.4.
+"""Turns the reports of an outbox into messages. They have only tags and values of standard FIX 4.4.
 
 A report depends only on its arguments, so every node makes the same one, also for a resend.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, cast
-
-from msgspec.structs import replace
 
 from raftbook.doors.fix.protocol import kinds, orders, tags
 from raftbook.doors.fix.protocol.codec import Field, Outgoing, outgoing, time_text
+from raftbook.doors.fix.protocol.notes import read_note
 from raftbook.doors.fix.protocol.orders import Named, Refusal
+from raftbook.doors.fix.protocol.service import Reject
 from raftbook.json_format.numbers import average_price, decimal_text, number_text
-from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
-from raftbook.vocabulary.events import MassCanceled, OrderEvent, OrderState, Rejection, Trade
+from raftbook.vocabulary.command_bytes import decode_command
+from raftbook.vocabulary.commands import CancelAll, CancelOrder, Command, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.events import Fill, OrderState, SessionReport
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
     LIVE_STATUSES,
@@ -71,6 +72,12 @@ _DUPLICATE: Final = 6
 _MASS_CANCEL_REJECTED: Final = 0
 _NOT_SUPPORTED: Final = 0
 _UNKNOWN_SECURITY: Final = 1
+_RESPONSE: Final = 2
+"""A value of ListStatusType (429)."""
+_LIST_REJECTED: Final = 7
+"""A value of ListOrderStatus (431)."""
+_NO_SUCH_ORDER: Final = 5
+"""A value of OrdRejReason (103)."""
 
 _ORDER_REJECT_REASONS: Final[dict[str, int]] = {
     Reason.UNKNOWN_SYMBOL: 1,
@@ -97,70 +104,87 @@ class Names(NamedTuple):
     original: str | None = None
 
 
-def exec_id_of(log_index: int, event_number: int) -> str:
-    """`event_number` is that of the event in its entry."""
-    return f"{log_index}-{event_number}"
+def message_of(report: SessionReport, account: str, instruments: Mapping[str, Instrument]) -> Outgoing:
+    """For a report in the outbox of a session of `account`."""
+    exec_id, order = f"{report.log_index}-{report.event_number}", report.order
+    if report.note is not None:
+        refused = read_note(report.note)
+        if isinstance(refused, Reject):
+            return refused.message()
+        return _refusal_report(refused, exec_id, report.timestamp, account, None)
+    if report.command is not None:
+        command, name = decode_command(report.command), report.name or ""
+        if isinstance(command, CancelAll) and report.canceled_count is not None:
+            return _mass_cancel_report(command, report, exec_id)
+        refusal = refusal_of(command, name, report.reason or "", report.detail)
+        return _refusal_report(refusal, exec_id, report.timestamp, account, order)
+    assert order is not None, "all other reports are about an order"
+    instrument, names = instruments[order.symbol], Names(report.name or order.client_order_id, report.former_name)
+    if report.duplicate:
+        return status_report(order, report.timestamp, instrument, names)
+    if report.fill is None:
+        exec_type, more = _change_of(report, order)
+    else:
+        exec_type, more = _TRADE, _fields_of(report.fill, instrument)
+        exec_id += "B" if order.side is Side.BUY else "S"
+    return _execution_report(order, exec_type, exec_id, report.timestamp, instrument, names, more)
 
 
 # --- Orders ----------------------------------------------------------------------------------------------------------
 
 
-def order_report(
-    event: OrderEvent, exec_id: str, instrument: Instrument, names: Names | None = None
-) -> Outgoing | None:
-    """None for the next tip of an iceberg. Without `names`, the ClOrdID is the order's `client_order_id`."""
-    order, kind, reason = event.order, event.kind, event.reason
-    if reason is Reason.ICEBERG_REFRESH:
-        return None
-    if event.duplicate:
-        return status_report(order, event.timestamp, instrument, names)
+def _change_of(report: SessionReport, order: OrderState) -> tuple[str, list[Field]]:
+    """The ExecType, and the fields that go with it."""
+    kind, reason = report.kind, report.reason
     more: list[Field] = [(tags.TEXT, reason)]
     if kind is EventKind.ORDER_ACCEPTED:
-        exec_type = _NEW
-    elif kind is EventKind.ORDER_REPLACED:
-        exec_type = _REPLACED
-    elif kind is EventKind.ORDER_CANCELED:
-        exec_type = _ENDS[order.status]
-    else:
-        exec_type = _RESTATED
-        more.append((tags.EXEC_RESTATEMENT_REASON, _PARTIAL_DECLINE if reason is Reason.SELF_TRADE else _OTHER))
-        if kind is not EventKind.ORDER_RESTATED and order.status is OrderStatus.OPEN:
-            more.append((tags.WORKING_INDICATOR, "Y"))
-    return _execution_report(order, exec_type, exec_id, event.timestamp, instrument, names, more)
+        return _NEW, more
+    if kind is EventKind.ORDER_REPLACED:
+        return _REPLACED, more
+    if kind is EventKind.ORDER_CANCELED:
+        return _ENDS[order.status], more
+    more.append((tags.EXEC_RESTATEMENT_REASON, _PARTIAL_DECLINE if reason is Reason.SELF_TRADE else _OTHER))
+    if kind is not EventKind.ORDER_RESTATED and order.status is OrderStatus.OPEN:
+        more.append((tags.WORKING_INDICATOR, "Y"))
+    return _RESTATED, more
 
 
-def trade_report(
-    trade: Trade, order: OrderState, exec_id: str, instrument: Instrument, names: Names | None = None
-) -> Outgoing:
-    """For one of its two orders, in its state after the trade. The ExecID gets the order's side added."""
-    is_maker = order.order_id == trade.maker_order_id
-    fee, asset = (trade.maker_fee, trade.maker_fee_asset) if is_maker else (trade.taker_fee, trade.taker_fee_asset)
+def _fields_of(fill: Fill, instrument: Instrument) -> list[Field]:
     more: list[Field] = [
-        (tags.LAST_PX, decimal_text(trade.price, instrument.price_decimals)),
-        (tags.LAST_QTY, decimal_text(trade.quantity, instrument.quantity_decimals)),
-        (tags.SECONDARY_EXEC_ID, trade.trade_id),
-        (tags.LAST_LIQUIDITY_IND, _MAKER if is_maker else _TAKER),
+        (tags.LAST_PX, decimal_text(fill.price, instrument.price_decimals)),
+        (tags.LAST_QTY, decimal_text(fill.quantity, instrument.quantity_decimals)),
+        (tags.SECONDARY_EXEC_ID, fill.trade_id),
+        (tags.LAST_LIQUIDITY_IND, _MAKER if fill.is_maker else _TAKER),
     ]
-    if fee is not None:
-        more += [(tags.COMMISSION, number_text(fee)), (tags.COMM_TYPE, _ABSOLUTE), (tags.COMM_CURRENCY, asset)]
-    exec_id += "B" if order.side is Side.BUY else "S"
-    return _execution_report(order, _TRADE, exec_id, trade.timestamp, instrument, names, more)
+    if fill.fee is not None:
+        fee = number_text(fill.fee)
+        more += [(tags.COMMISSION, fee), (tags.COMM_TYPE, _ABSOLUTE), (tags.COMM_CURRENCY, fill.fee_asset)]
+    return more
 
 
-def after_trade(order: OrderState, trade: Trade) -> OrderState:
-    """The state for `trade_report`, from the one before the trade."""
-    leaves = order.leaves_quantity - trade.quantity
-    return replace(
-        order,
-        filled_quantity=order.filled_quantity + trade.quantity,
-        leaves_quantity=leaves,
-        notional=order.notional + trade.price * trade.quantity,
-        status=OrderStatus.OPEN if leaves else OrderStatus.FILLED,
+def no_order_report(named: Named, account: str, time_ns: int, reason: str | None, more: Sequence[Field]) -> Outgoing:
+    """The answer to a question that has found no order."""
+    code = _NO_SUCH_ORDER if reason == Reason.UNKNOWN_ORDER else _ORDER_REJECT_REASONS.get(reason or "")
+    outcome = (tags.EXEC_ID, _STATUS_EXEC_ID), (tags.EXEC_TYPE, _STATUS), (tags.ORD_STATUS, _REJECTED)
+    end = (tags.ORD_REJ_REASON, code), (tags.TRANSACT_TIME, time_text(time_ns)), (tags.TEXT, reason)
+    return _without_order(named, account, [*outcome, *end, *more])
+
+
+def _without_order(named: Named, account: str, more: Sequence[Field]) -> Outgoing:
+    return outgoing(
+        kinds.EXECUTION_REPORT,
+        (tags.ORDER_ID, NO_ORDER),
+        (tags.CL_ORD_ID, named.client_order_id),
+        (tags.ACCOUNT, account),
+        (tags.SYMBOL, named.symbol),
+        (tags.SIDE, named.side),
+        *((tag, 0) for tag in (tags.LEAVES_QTY, tags.CUM_QTY, tags.AVG_PX)),
+        *more,
     )
 
 
 def status_report(
-    order: OrderState, time_ns: int, instrument: Instrument, names: Names | None = None, more: Sequence[Field] = ()
+    order: OrderState, time_ns: int, instrument: Instrument, names: Names, more: Sequence[Field] = ()
 ) -> Outgoing:
     """The order as it is. `more` has the fields that repeat the request."""
     return _execution_report(order, _STATUS, _STATUS_EXEC_ID, time_ns, instrument, names, more)
@@ -172,15 +196,15 @@ def _execution_report(
     exec_id: str,
     time_ns: int,
     instrument: Instrument,
-    names: Names | None,
+    names: Names,
     more: Sequence[Field],
 ) -> Outgoing:
     prices, quantities, filled = instrument.price_decimals, instrument.quantity_decimals, order.filled_quantity
     return outgoing(
         kinds.EXECUTION_REPORT,
         (tags.ORDER_ID, order.order_id),
-        (tags.CL_ORD_ID, order.client_order_id if names is None else names.current),
-        (tags.ORIG_CL_ORD_ID, None if names is None else names.original),
+        (tags.CL_ORD_ID, names.current),
+        (tags.ORIG_CL_ORD_ID, names.original),
         (tags.LIST_ID, order.client_list_id),
         (tags.EXEC_ID, exec_id),
         (tags.EXEC_TYPE, exec_type),
@@ -224,79 +248,75 @@ def _type_of(order: OrderState) -> list[Field]:
     return [(tags.ORD_TYPE, _ORDER_TYPES[order.order_type]), (tags.EXEC_INST, instruction)]
 
 
-def mass_cancel_report(event: MassCanceled, exec_id: str, client_order_id: str) -> Outgoing:
-    scope = orders.ALL_ORDERS if event.symbol is None else orders.ONE_SYMBOL
+def _mass_cancel_report(command: CancelAll, report: SessionReport, exec_id: str) -> Outgoing:
+    scope = orders.ALL_ORDERS if command.symbol is None else orders.ONE_SYMBOL
     return outgoing(
         kinds.ORDER_MASS_CANCEL_REPORT,
-        (tags.CL_ORD_ID, client_order_id),
+        (tags.CL_ORD_ID, report.name),
         (tags.ORDER_ID, exec_id),
         (tags.MASS_CANCEL_REQUEST_TYPE, scope),
         (tags.MASS_CANCEL_RESPONSE, scope),
-        (tags.TOTAL_AFFECTED_ORDERS, event.canceled_count),
-        (tags.SYMBOL, event.symbol),
-        (tags.SIDE, None if event.side is None else _SIDES[event.side]),
-        (tags.TRANSACT_TIME, time_text(event.timestamp)),
+        (tags.TOTAL_AFFECTED_ORDERS, report.canceled_count),
+        (tags.SYMBOL, command.symbol),
+        (tags.SIDE, None if command.side is None else _SIDES[command.side]),
+        (tags.TRANSACT_TIME, time_text(report.timestamp)),
     )
 
 
 # --- Refusals --------------------------------------------------------------------------------------------------------
 
 
-def refusal_of(event: Rejection, names: Names | None = None) -> Refusal:
-    """What the engine has refused. A cancel, a replace and a mass cancel need the `names` of their request."""
-    command = event.command
+def refusal_of(command: Command, name: str, reason: str, detail: str | None) -> Refusal:
+    """Of a request that has become this command. `name` is its ClOrdID."""
     if isinstance(command, NewOrder | NewList):
         new_orders = (command,) if isinstance(command, NewOrder) else command.orders
         named = tuple(Named(order.client_order_id, order.symbol, _SIDES[order.side]) for order in new_orders)
         if isinstance(command, NewOrder):
-            return Refusal(kinds.NEW_ORDER_SINGLE, named, None, event.reason, event.detail)
-        return Refusal(kinds.NEW_ORDER_LIST, named, command.client_list_id, event.reason, event.detail)
-    assert names is not None, "the command does not have the ClOrdID of its request"
+            return Refusal(kinds.NEW_ORDER_SINGLE, named, None, reason, detail)
+        return Refusal(kinds.NEW_ORDER_LIST, named, command.client_list_id, reason, detail)
     if isinstance(command, CancelAll):
-        named = (Named(names.current, command.symbol, None if command.side is None else _SIDES[command.side]),)
+        named = (Named(name, command.symbol, None if command.side is None else _SIDES[command.side]),)
         scope = orders.ALL_ORDERS if command.symbol is None else orders.ONE_SYMBOL
-        return Refusal(kinds.ORDER_MASS_CANCEL_REQUEST, named, scope, event.reason, event.detail)
+        return Refusal(kinds.ORDER_MASS_CANCEL_REQUEST, named, scope, reason, detail)
     assert isinstance(command, CancelOrder | ReplaceOrder), "FIX has no other requests"
     kind = kinds.ORDER_CANCEL_REQUEST if isinstance(command, CancelOrder) else kinds.ORDER_CANCEL_REPLACE_REQUEST
-    return Refusal(kind, (Named(names.current),), names.original, event.reason, event.detail)
+    return Refusal(kind, (Named(name),), command.client_order_id, reason, detail)
 
 
-def refusal_reports(
-    refusal: Refusal, exec_id: str, time_ns: int, account: str, order: OrderState | None = None
-) -> list[Outgoing]:
-    """One report, or one for each order of a list. Their ExecIDs then end with `.1`, `.2` and `.3`.
-
-    `order` is the one that a cancel or replace names, or that has the ClOrdID of a new order already.
-    """
+def _refusal_report(refusal: Refusal, exec_id: str, time_ns: int, account: str, order: OrderState | None) -> Outgoing:
+    """`order` is the one that a cancel or replace names, or that has the ClOrdID of a new order already."""
     text = refusal.reason if refusal.detail is None else f"{refusal.reason}: {refusal.detail}"
     end = (tags.TRANSACT_TIME, time_text(time_ns)), (tags.TEXT, text)
     if refusal.kind == kinds.ORDER_MASS_CANCEL_REQUEST:
-        return [outgoing(kinds.ORDER_MASS_CANCEL_REPORT, *_mass_cancel_reject(refusal, exec_id), *end)]
+        return outgoing(kinds.ORDER_MASS_CANCEL_REPORT, *_mass_cancel_reject(refusal, exec_id), *end)
     if refusal.kind in _RESPONSE_TO:
-        return [outgoing(kinds.ORDER_CANCEL_REJECT, *_cancel_reject(refusal, order), (tags.ACCOUNT, account), *end)]
-    is_list = refusal.kind == kinds.NEW_ORDER_LIST
-    reports = []
-    for place, named in enumerate(refusal.named, 1):
-        other = order if refusal.reason == Reason.DUPLICATE_CLIENT_ORDER_ID else None
-        if other is not None and is_list and other.client_order_id != named.client_order_id:
-            other = None
-        report = outgoing(
-            kinds.EXECUTION_REPORT,
-            (tags.ORDER_ID, NO_ORDER),
-            (tags.CL_ORD_ID, named.client_order_id),
-            (tags.LIST_ID, refusal.reference),
-            (tags.EXEC_ID, f"{exec_id}.{place}" if is_list else exec_id),
-            (tags.EXEC_TYPE, _REJECTED),
-            (tags.ORD_STATUS, _REJECTED if other is None else _status_of(other)),
-            (tags.ORD_REJ_REASON, _ORDER_REJECT_REASONS.get(refusal.reason, _OTHER)),
-            (tags.ACCOUNT, account),
-            (tags.SYMBOL, named.symbol),
-            (tags.SIDE, named.side),
-            *((tag, 0) for tag in (tags.LEAVES_QTY, tags.CUM_QTY, tags.AVG_PX)),
-            *end,
-        )
-        reports.append(report)
-    return reports
+        return outgoing(kinds.ORDER_CANCEL_REJECT, *_cancel_reject(refusal, order), (tags.ACCOUNT, account), *end)
+    code = (tags.ORD_REJ_REASON, _ORDER_REJECT_REASONS.get(refusal.reason, _OTHER))
+    if refusal.kind == kinds.NEW_ORDER_LIST:
+        return _list_reject(refusal, code, time_ns, text)
+    other = order if refusal.reason == Reason.DUPLICATE_CLIENT_ORDER_ID else None
+    status = (tags.ORD_STATUS, _REJECTED if other is None else _status_of(other))
+    outcome = (tags.EXEC_ID, exec_id), (tags.EXEC_TYPE, _REJECTED), status, code
+    return _without_order(refusal.named[0], account, [*outcome, *end])
+
+
+def _list_reject(refusal: Refusal, code: Field, time_ns: int, text: str) -> Outgoing:
+    """One ListStatus for all its orders, since a report has one MsgSeqNum."""
+    zeros = [(tag, 0) for tag in (tags.LEAVES_QTY, tags.CXL_QTY, tags.AVG_PX)]
+    of_each: list[Field] = [(tags.CUM_QTY, 0), (tags.ORD_STATUS, _REJECTED), *zeros, code]
+    return outgoing(
+        kinds.LIST_STATUS,
+        (tags.LIST_ID, refusal.reference),
+        (tags.LIST_STATUS_TYPE, _RESPONSE),
+        (tags.NO_RPTS, 1),
+        (tags.LIST_ORDER_STATUS, _LIST_REJECTED),
+        (tags.RPT_SEQ, 1),
+        (tags.LIST_STATUS_TEXT, text),
+        (tags.TRANSACT_TIME, time_text(time_ns)),
+        (tags.TOT_NO_ORDERS, len(refusal.named)),
+        (tags.NO_ORDERS, len(refusal.named)),
+        *(field for named in refusal.named for field in [(tags.CL_ORD_ID, named.client_order_id), *of_each]),
+    )
 
 
 def _cancel_reject(refusal: Refusal, order: OrderState | None) -> list[Field]:

@@ -1,0 +1,231 @@
+"""A trading or drop copy session. It is in the log, so its client can continue at any node.
+
+    logged.log_on(logon, now)       # for each Logon that the session gives
+    logged.review(now)              # before each poll of the session, and when the session is closed
+
+Review again at `due_at_s`, and when it `has_news` after an entry. After the end, review until it `is_done`.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final
+
+from raftbook.doors.fix.protocol import kinds
+from raftbook.doors.fix.protocol.codec import Message
+from raftbook.doors.fix.protocol.logon import Logon, Purpose
+from raftbook.doors.fix.protocol.market import security_lists
+from raftbook.doors.fix.protocol.notes import note_of
+from raftbook.doors.fix.protocol.numbers import REPORTS_LOST, LogNumbers
+from raftbook.doors.fix.protocol.orders import ORDER_KINDS, Refusal, Terms, request_of
+from raftbook.doors.fix.protocol.reports import refusal_of
+from raftbook.doors.fix.protocol.service import Reject
+from raftbook.doors.fix.protocol.session import Now, Session, too_low
+from raftbook.doors.fix.protocol.status import mass_status, order_status
+from raftbook.doors.fix.protocol.steps import Log, Steps
+from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.vocabulary.command_bytes import decode_command, decode_logged, encode_command, encode_logged
+from raftbook.vocabulary.commands import Malformed, SessionLogoff, SessionLogon, SessionRefusal, SessionRequest
+from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    MOST_SESSIONS,
+    MOST_SESSIONS_OF_ACCOUNT,
+    SESSIONS_LEVEL,
+    Reason,
+    SessionType,
+)
+
+LOGOFF_WAIT_S: Final = 0.1
+"""How long a Logon waits for the logoff of the last connection. Only that has the exact numbers, and leaves no gap."""
+
+_AT_ONCE: Final = frozenset(
+    (
+        *ORDER_KINDS,
+        kinds.HEARTBEAT,
+        kinds.RESEND_REQUEST,
+        kinds.SEQUENCE_RESET,
+        kinds.REJECT,
+        kinds.BUSINESS_MESSAGE_REJECT,
+    )
+)
+"""All other messages wait for the reports before them, since an own message answers them."""
+_NO_TERMS: Final = Terms()
+
+
+class LoggedSession:
+    """A Service (service.py). `ticket` differs from that of every other connection of this origin."""
+
+    def __init__(self, session: Session, logon: Logon, log: Log, ticket: int, max_resent_age_s: float) -> None:
+        self.due_at_s = inf
+        self._session = session
+        self._logon = logon
+        self._log = log
+        self._ticket = ticket
+        self._max_resent_age_s = max_resent_age_s
+        session_type = SessionType.TRADING if logon.purpose is Purpose.TRADING else SessionType.DROP_COPY
+        self._name = (logon.account, logon.sender.partition("@")[2] or None, session_type)
+        self._steps = Steps(log, logon.account)
+        self._numbers: LogNumbers | None = None
+        self._asks_until_s: float | None = None
+        """Set while a Logon has no answer: the end of its LOGOFF_WAIT_S."""
+        self._seen: int | None = None
+        """The connection number that a logon names, until that is executed."""
+        self._knows_incoming = False
+        """Whether the log has, or will have, every request before the session's `next_incoming`."""
+        self._answers_end: int | None = None
+        """The message that is next waits for the reports before this one."""
+        self._is_ending = self._has_logged_off = False
+
+    # What the owner calls.
+
+    @property
+    def has_news(self) -> bool:
+        """Whether the log may have something for the session. O(sessions of the account)."""
+        kept, numbers = self._held(), self._numbers
+        return kept is None or numbers is None or self._steps.outstanding > 0 or kept.outbox.end > numbers.next_report
+
+    @property
+    def is_done(self) -> bool:
+        return self._has_logged_off and not self._steps.is_waiting
+
+    def log_on(self, logon: Logon, now: Now) -> None:
+        self._logon, self._asks_until_s, self._knows_incoming = logon, now.monotonic_s + LOGOFF_WAIT_S, False
+
+    def review(self, now: Now) -> None:
+        session, steps = self._session, self._steps
+        self.due_at_s = inf
+        if session.is_closed and not self._is_ending:
+            self._is_ending = True
+            if steps.is_waiting:  # The client sends them again if it still wants them.
+                self._knows_incoming = False
+                steps.drop_waiting()
+        steps.review()
+        if self._seen is not None:
+            if steps.outstanding:
+                return
+            self._conclude_logon(now)
+        kept = self._held()
+        if self._numbers is not None and kept is not None:
+            self._numbers.kept = kept
+        if self._is_ending:
+            self._log_off(kept)
+        elif self._numbers is not None and kept is None:
+            session.close("the session has logged on again, or the cluster has ended this connection")
+        elif self._asks_until_s is not None:
+            self._ask(now, self._asks_until_s)
+        elif self._numbers is not None and self._numbers.has_lost_reports:
+            session.log_out(REPORTS_LOST)
+
+    # Logon and logoff.
+
+    def _held(self) -> KeptSession | None:
+        """The session in the exchange, while this connection has it."""
+        kept = self._log.exchange.sessions.find(*self._name)
+        return kept if kept is not None and kept.is_held_by(self._log.origin, self._ticket) else None
+
+    def _ask(self, now: Now, waits_until_s: float) -> None:
+        exchange, logon, numbers = self._log.exchange, self._logon, self._numbers
+        kept = exchange.sessions.find(*self._name)
+        if exchange.feature_level < SESSIONS_LEVEL:
+            self._refuse(f"sessions need feature level {SESSIONS_LEVEL}; raise it with `raftbook cluster upgrade`")
+        elif kept is None and not exchange.sessions.has_room_for(logon.account):
+            limits = f"{MOST_SESSIONS} sessions, and an account {MOST_SESSIONS_OF_ACCOUNT}"
+            self._refuse(f"the cluster may have {limits}; use the SenderCompID of one that exists")
+        elif numbers is None and kept is not None and kept.connected_at and now.monotonic_s < waits_until_s:
+            self.due_at_s = waits_until_s
+        else:
+            self._seen = 0 if kept is None else kept.connection
+            resets = logon.number == 1
+            is_too_low = not resets and kept is not None and logon.number < kept.next_incoming
+            cancels = logon.cancels_on_disconnect and not is_too_low
+            next_outgoing = None if numbers is None else numbers.next_outgoing
+            socket = (self._log.origin, self._ticket)
+            self._steps.add(SessionLogon(*self._name, self._seen, *socket, resets, cancels, next_outgoing))
+
+    def _refuse(self, reason: str) -> None:
+        self._asks_until_s = None
+        self._session.refuse(f"Logon refused: {reason}")
+
+    def _conclude_logon(self, now: Now) -> None:
+        """If the logon came too late, or another one came first, the next review asks again."""
+        kept, seen, self._seen = self._held(), self._seen, None
+        if kept is None or kept.connection == seen:
+            return
+        session, number = self._session, self._logon.number
+        self._numbers = numbers = LogNumbers(session, kept, self._log, self._steps)
+        self._asks_until_s = None
+        if session.is_closed:
+            return
+        if number < kept.next_incoming:
+            session.refuse(too_low(kept.next_incoming, number), logout_number=numbers.take_own())
+        else:
+            session.accept(now, self, numbers, kept.next_incoming, awaits_resend=not kept.ended_orderly)
+            self._knows_incoming = True
+
+    def _log_off(self, kept: KeptSession | None) -> None:
+        session = self._session
+        if not self._has_logged_off and kept is not None and self._numbers is not None:
+            numbers = session.next_incoming if self._knows_incoming else None, self._numbers.next_outgoing
+            self._steps.add(SessionLogoff(kept.session_id, kept.connection, *numbers, session.has_logged_out))
+        self._has_logged_off = True
+
+    # What the session calls.
+
+    @property
+    def _accepted(self) -> LogNumbers:
+        assert self._numbers is not None, "the session has no service before its Logon is accepted"
+        return self._numbers
+
+    def may_take(self, message: Message, /) -> bool:
+        steps = self._steps
+        if steps.is_waiting or not (message.kind in _AT_ONCE or self._has_answered()):
+            return False
+        if not self._log.may_ask(steps.outstanding):
+            return False
+        self._answers_end = None
+        return True
+
+    def _has_answered(self) -> bool:
+        """Reports that arise later do not count, so a busy session still gets its answers."""
+        if self._answers_end is None:
+            if self._steps.outstanding:
+                return False
+            self._answers_end = self._accepted.kept.outbox.end
+        return self._accepted.next_report >= self._answers_end
+
+    def take(self, message: Message, next_incoming: int, /) -> bool:
+        kept, exchange = self._accepted.kept, self._log.exchange
+        if message.kind in ORDER_KINDS and not kept.is_drop_copy:
+            self._take_request(message, next_incoming)
+        elif message.kind == kinds.ORDER_STATUS_REQUEST:
+            self._session.send(order_status(message, exchange, kept))
+        elif message.kind == kinds.ORDER_MASS_STATUS_REQUEST:
+            self._session.send(mass_status(message, exchange, kept))
+        elif message.kind == kinds.SECURITY_LIST_REQUEST:
+            self._session.send(security_lists(message, exchange.instruments))
+        else:
+            return False
+        return True
+
+    def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
+        """Through the log. Otherwise the refusal could be lost, or the request be resent and executed."""
+        kept = self._accepted.kept
+        self._steps.add(SessionRefusal(kept.session_id, kept.connection, next_incoming, note_of(refused)))
+        self._accepted.mark(sends_reports=True)
+
+    def _take_request(self, message: Message, next_incoming: int) -> None:
+        kept = self._accepted.kept
+        request = request_of(message, kept.account, self._max_resent_age_s)
+        if isinstance(request, Refusal):
+            self.reject(request, next_incoming)
+            return
+        command, name, terms = request
+        longest = encode_command(command, MAX_INTEGER)  # The node sets the time limit.
+        step = SessionRequest(kept.session_id, kept.connection, next_incoming, longest, name, *(terms or _NO_TERMS))
+        # The exchange would give no report for bytes that it cannot read.
+        for decoded in (decode_logged(encode_logged(step)), decode_command(longest)):
+            if isinstance(decoded, Malformed):
+                self.reject(refusal_of(command, name, Reason.MALFORMED, decoded.detail), next_incoming)
+                return
+        self._steps.add(step, command)
+        self._accepted.mark(sends_reports=True)  # It travels in the entry of the request, and so adds no delay.

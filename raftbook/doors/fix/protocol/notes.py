@@ -1,0 +1,43 @@
+"""A refusal that a node has decided on, as the log keeps it: a short ASCII text. Any node can report it.
+
+The values stand between SOH, with backslash escapes for all but printable ASCII. Long ones are cut.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.doors.fix.protocol.codec import SOH
+from raftbook.doors.fix.protocol.orders import Named, Refusal
+from raftbook.doors.fix.protocol.service import Reject
+from raftbook.vocabulary.types import NOTE_PATTERN
+
+_REJECT: Final = "reject"
+"""The first value of a Reject. That of a Refusal is its MsgType."""
+_ESCAPES: Final = "unicode_escape"
+
+
+def note_of(refused: Refusal | Reject) -> str:
+    if isinstance(refused, Reject):
+        values: list[object] = [_REJECT, *refused]
+    else:
+        values = [refused.kind, refused.reference, refused.reason, refused.detail]
+        values += [value for named in refused.named for value in named]
+    texts = ["" if value is None else str(value) for value in values]
+    while True:
+        escaped = [text.encode(_ESCAPES).decode() for text in texts]
+        if NOTE_PATTERN.fullmatch(note := SOH.join(escaped)):
+            return note
+        longest = escaped.index(max(escaped, key=len))
+        texts[longest] = texts[longest][: len(texts[longest]) * 7 // 8]
+
+
+def read_note(note: str) -> Refusal | Reject:
+    first, *texts = [text.encode().decode(_ESCAPES) for text in note.split(SOH)]
+    if first == _REJECT:
+        number, kind, tag, reason, text = texts
+        return Reject(int(number), kind, tag or None, int(reason), text)
+    reference, reason, detail, *rest = texts
+    triples = zip(rest[::3], rest[1::3], rest[2::3], strict=True)
+    named = tuple(Named(name, symbol or None, side or None) for name, symbol, side in triples)
+    return Refusal(first, named, reference or None, reason, detail or None)

@@ -1,0 +1,79 @@
+"""The outgoing numbers of a session that is in the log. engine/SEMANTICS.md has the rule of marks."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.doors.fix.protocol.reports import message_of
+from raftbook.doors.fix.protocol.service import Numbered, ReportsLostError
+from raftbook.doors.fix.protocol.session import Session
+from raftbook.doors.fix.protocol.steps import Log, Steps
+from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.vocabulary.commands import SessionMark
+from raftbook.vocabulary.types import MOST_OWN_MESSAGES
+
+REPORTS_LOST: Final = (
+    "a report that this session lacks is no longer kept; log on with MsgSeqNum 1, and ask for the open orders (35=AF)"
+)
+
+
+class LogNumbers:
+    """A Numbering (service.py) for one connection number. It gives out only numbers that an executed mark allows.
+
+    A snapshot replaces all objects of the exchange, so the owner sets `kept` before each poll.
+    """
+
+    def __init__(self, session: Session, kept: KeptSession, log: Log, steps: Steps) -> None:
+        self.kept = kept
+        self.next_outgoing = self._marked_from = kept.outbox.mark_number
+        self.next_report = kept.outbox.mark_report
+        self._session = session
+        self._log = log
+        self._steps = steps
+        self._sends_reports = False
+        self._mark_step = 0
+
+    @property
+    def has_lost_reports(self) -> bool:
+        return self.next_report < self.kept.outbox.first
+
+    def mark(self, *, sends_reports: bool) -> None:
+        """Logs a mark, unless the last one allows the next message."""
+        is_used_up = not sends_reports and self.next_outgoing - self._marked_from >= MOST_OWN_MESSAGES
+        if sends_reports != self._sends_reports or is_used_up:
+            self._sends_reports, self._marked_from = sends_reports, self.next_outgoing
+            numbers = self._session.next_incoming, self.next_outgoing
+            mark = SessionMark(self.kept.session_id, self.kept.connection, *numbers, sends_reports)
+            self._mark_step = self._steps.add(mark)
+
+    def take_own(self) -> int | None:
+        return self._take(sends_reports=False)
+
+    def take_report(self) -> Numbered | None:
+        if self.next_report == self.kept.outbox.end or self.has_lost_reports:
+            return None
+        number = self._take(sends_reports=True)
+        if number is None:
+            return None
+        self.next_report += 1
+        return self._numbered(number, self.next_report - 1)
+
+    def first_report(self, first: int, last: int, /) -> Numbered | None:
+        outbox = self.kept.outbox
+        if first < outbox.first_resendable:
+            raise ReportsLostError(REPORTS_LOST)
+        found = outbox.numbered_from(first)
+        return None if found is None or found[0] > last else self._numbered(*found)
+
+    def _take(self, *, sends_reports: bool) -> int | None:
+        self.mark(sends_reports=sends_reports)
+        if not self._steps.is_executed(self._mark_step):
+            return None
+        self.next_outgoing += 1
+        return self.next_outgoing - 1
+
+    def _numbered(self, number: int, report_number: int) -> Numbered:
+        report = self.kept.outbox.report(report_number)
+        assert report is not None, "the callers have checked that it is kept"
+        message = message_of(report, self.kept.account, self._log.exchange.instruments)
+        return Numbered(number, message, report.timestamp)

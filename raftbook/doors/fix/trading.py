@@ -1,0 +1,71 @@
+"""Serves a trading or drop copy session through the desk. protocol/logged.py makes all decisions."""
+
+from __future__ import annotations
+
+from raftbook.desk.caller import Caller
+from raftbook.desk.desk import Client
+from raftbook.desk.feeds.outlet import Outlet
+from raftbook.desk.node_desk import NodeDesk, NodeVisit
+from raftbook.doors.fix.connection import FixConnection
+from raftbook.doors.fix.market_data import DeskSink, count_request
+from raftbook.doors.fix.protocol.logged import LoggedSession
+from raftbook.doors.fix.protocol.logon import Logon
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import BusyError, ProblemError, StorageFullError
+from raftbook.vocabulary.commands import Command, SessionCommand
+
+
+class _DeskLog:
+    """A Log (protocol/steps.py)."""
+
+    def __init__(self, desk: NodeDesk, visit: NodeVisit, connection: FixConnection) -> None:
+        self.origin = desk.origin
+        self._reads = desk.reads
+        self._visit = visit
+        self._connection = connection
+
+    @property
+    def exchange(self) -> Exchange:
+        return self._reads.feed.exchange
+
+    def may_ask(self, outstanding: int, /) -> bool:
+        return self._visit.has_room(outstanding) and count_request(self._visit.caller, self._connection)
+
+    def enter(self, account: str, step: SessionCommand, request: Command | None, /) -> int | None:
+        try:
+            return self._visit.enter_for_session(account, step, request)
+        except (BusyError, StorageFullError) as error:
+            self._connection.wake_in(error.retry_after_s)
+        except ProblemError as problem:
+            self._connection.cut(problem.detail)  # A Logout would wait behind this request for ever.
+        return None
+
+
+class Trading:
+    """An OpenService (connection.py). When its connection is gone, the door reviews it until it `is_done`."""
+
+    def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection, logon: Logon, ticket: int) -> None:
+        self._connection = connection
+        self._visit = desk.visit(caller, Client(Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)))
+        log = _DeskLog(desk, self._visit, connection)
+        self._logged = LoggedSession(connection.session, logon, log, ticket, desk.reads.config.fix.max_resent_age_s)
+
+    @property
+    def is_done(self) -> bool:
+        return self._logged.is_done
+
+    def log_on(self, logon: Logon) -> None:
+        self._logged.log_on(logon, self._connection.now())
+
+    def review(self) -> float:
+        self._logged.review(self._connection.now())
+        return self._logged.due_at_s
+
+    def hear_of_entries(self) -> None:
+        if self._connection.session.is_closed:
+            self.review()
+        elif self._logged.has_news:
+            self._connection.wake()
+
+    async def close(self) -> None:
+        await self._visit.close()
