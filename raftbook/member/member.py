@@ -426,7 +426,8 @@ class Member:
                 self.raft.pause(peer)
             else:
                 self.raft.resume(peer)
-                self._lost_connections.heard(peer)  # A full node closes its connections, and cannot log that.
+            if message.leader is not None and not message.storage_full:  # Otherwise it cannot log off its connections.
+                self._lost_connections.heard(peer)
             self._digests.claimed(peer, Claim(message.digest_index, message.digest))
             self._compare_digests()
         elif type(message) is WallClock:
