@@ -17,6 +17,7 @@ from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.simulation.clients import SimulatedClient, hand_in
 from raftbook.simulation.faults import Nemesis, add_node
+from raftbook.simulation.fix_clients import finish, fix_clients
 from raftbook.simulation.workload import OrderFlow
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.node import SimulatedNode
@@ -159,11 +160,15 @@ def live(
             cluster.settle()
         for client in clients:
             client.start()
+        of_fix = fix_clients(cluster)
         nemesis.act(steps)
+        for fix_client in of_fix:
+            fix_client.stop()
         for client in clients:
             client.stop()
         nemesis.heal_everything()
         recovery_s, convergence_s = _recover(cluster, clients)
+        finish(cluster, of_fix)
         cluster.checks.finished()
         require(not cluster.protocol_errors or nemesis.counts["flip a bit"], "nodes broke their own protocol")
         checks = cluster.checks

@@ -15,6 +15,7 @@ import pytest
 
 from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.clients import FIRST_SEED_WITH_LISTS
+from raftbook.simulation.fix_clients import FIRST_SEED_WITH_FIX
 from raftbook.simulation.life import live
 from tests.support.effort import tries
 
@@ -33,6 +34,13 @@ def test_whatever_happens_the_promise_holds(first):
     assert sum(sum(outcome.faults.values()) for outcome in outcomes) > 20 * len(outcomes)
     events = sum((outcome.events for outcome in outcomes), Counter())
     for name in ("trade", "order_canceled: expired", "order_triggered", "auction_uncrossed", "transferred"):
+        assert events[name] > 0, f"{name}: {events}"
+
+
+def test_it_holds_for_fix_sessions_too():
+    outcomes = [live(FIRST_SEED_WITH_FIX + number, steps=STEPS) for number in range(tries(4))]
+    events = sum((outcome.events for outcome in outcomes), Counter())
+    for name in ("session_changed", "order_canceled: disconnected"):
         assert events[name] > 0, f"{name}: {events}"
 
 

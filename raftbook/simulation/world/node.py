@@ -27,8 +27,8 @@ from raftbook.simulation.world.process import (
 )
 from raftbook.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import decode_command, encode_command
-from raftbook.vocabulary.commands import Command
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.commands import Command, SessionCommand
+from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL
 
 SILENT_FOR_S: Final = 2.0
 """If a node is silent for so long, its peers close their connections to it."""
@@ -222,6 +222,10 @@ class SimulatedNode(Machine):
         ]
         return self._taken(self.member.submit_encoded(encoded), sent)
 
+    def enter_for_session(self, account: str, step: SessionCommand, request: Command | None) -> int:
+        raw = self.member.encoded_for_session(step, request)
+        return self._taken(self.member.submit_encoded([(account, raw)]), [raw])
+
     def submit(self, raw_commands: Sequence[bytes]) -> tuple[str, int]:
         """Encoded commands straight into the intake; returns the first dot."""
         first_sequence = self.intake.submit([("account", raw) for raw in raw_commands])
@@ -306,7 +310,10 @@ class SimulatedNode(Machine):
             self._step()
 
     def _report(self) -> None:
+        origin, first = self.member.origin, self.intake.last_sequence + 1
         self.member.report()
+        # A leader logs off the FIX connections of nodes that have failed.
+        self.checks.taken(origin, first, self.intake.run(origin, first, MAX_INTEGER, MAX_INTEGER))
         self._writers.measure()
         self._writers.mind_snapshots()
         self.schedule_step()
