@@ -114,6 +114,7 @@ nav:
       - terminal.md
       - order-files.md
       - engine.md
+      - fix.md
       - Programs for Binance:
           - binance/index.md
           - binance/failures.md
