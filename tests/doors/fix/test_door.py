@@ -9,6 +9,7 @@ import re
 from datetime import UTC, datetime
 
 import pytest
+from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from cli.main import app
@@ -38,6 +39,9 @@ async def test_requests_and_their_answers():
         assert (trade, book[-5:]) == ("35=X|262=a|268=1|279=0|269=2|278=1|55=ACME|270=100.00|271=2", "271=3")
         venue.node.execute(SetStatus("ACME", TradingStatus.HALTED))
         assert await client.ask() == ["35=f|324=s|55=ACME|326=2"]
+        for status, value in ((TradingStatus.CLOSED, 18), (TradingStatus.AUCTION, 21)):
+            venue.node.execute(SetStatus("ACME", status))
+            assert f"35=f|324=s|55=ACME|326={value}" in await client.ask()
         other = BOOK.format("b", 0)
         for request, answer in (
             (other.replace("263=1", "263=0"), "35=W|262=b|268=2"),
@@ -63,6 +67,8 @@ async def test_requests_and_their_answers():
         venue.node.execute(*(ACME._replace(symbol=f"S{number}") for number in range(100)))
         first, last = await client.ask("35=x|320=l|559=4")
         assert (has(first, "393=101|893=N|146=100"), has(last, "893=Y|146=1")) == (True, True)
+        both = await client.ask("35=V|262=c|263=0|264=0|267=1|269=0|146=2|55=S1|55=S2")
+        assert both == ["35=W|262=c|55=S1|268=0", "35=W|262=c|55=S2|268=0"]
 
 
 async def test_books_of_every_depth_follow_the_exchange():
@@ -92,6 +98,16 @@ async def test_books_of_every_depth_follow_the_exchange():
         with venue.node.by_snapshot():
             venue.order(Side.BUY, 200, 1)
         assert "missed trades" in (await client.ask())[0]
+
+
+async def test_a_refused_logon_that_continues_a_session_is_only_logged_and_without_its_password():
+    async with Venue(config_with_keys()) as venue:
+        client = await venue.connect(target="RAFTBOOK")
+        client.number = 6
+        with capture_logs() as lines:
+            assert await client.ask("35=A|108=9|553=nobody|554=hunter2") == []
+        assert ("Logon refused" in str(lines), "hunter2" in str(lines)) == (True, False)
+        assert venue.node.state.exchange.sessions.records() == []
 
 
 def login(key, sender="alice", target="RAFTBOOK-MD") -> str:

@@ -19,8 +19,9 @@ from raftbook.vocabulary.commands import (
     SessionLogon,
     SessionRefusal,
     SessionRequest,
+    SetStatus,
 )
-from raftbook.vocabulary.types import NEWEST_LEVEL, Number, SessionType
+from raftbook.vocabulary.types import NEWEST_LEVEL, Number, SessionType, TradingStatus
 from tests.support.fix_text import has
 
 NOW_NS = 1_800_000_000 * 10**9
@@ -86,6 +87,25 @@ CASES = {
     "date": ([BUY + "|59=6|432=20270115"], ["59=6|126=20270116-00:00:00.000"]),
     "amount": ([BUY, "35=D|11=m|55=ACME|54=2|40=1|152=250"], ["150=0|38=2|40=1", "150=F", "150=F"]),
     "stop": ([BUY, SELL, "35=D|11=s|55=ACME|54=2|38=1|40=4|99=101|44=101"], ["150=0|636=N", "150=D|378=99|636=Y"]),
+    "stop at the market": (
+        [BUY, SELL, "35=D|11=s|55=ACME|54=2|38=1|40=3|99=101"],
+        ["150=0|40=3|99=101.00|636=N", "150=D|39=0|378=99|636=Y", "150=F|11=a", "150=F|11=s"],
+    ),
+    "ioc": ([BUY + "|59=3"], ["150=0|59=3", "150=4|39=4|151=0|58=ioc"]),
+    "fok": ([BUY + "|59=4"], ["150=0|59=4", "150=4|58=fok"]),
+    "cancel newest": ([BUY, SELL + "|7928=N"], ["150=0", "150=4|11=b|58=self_trade"]),
+    "cancel oldest": ([BUY, SELL + "|7928=O"], ["150=0", "150=4|11=a"]),
+    "cancel both": ([BUY, SELL + "|7928=B"], ["150=0", "150=4", "150=4"]),
+    "average": (
+        [SELL, SELL.replace("11=b", "11=c").replace("38=2", "38=1") + ".01", BUY + ".01"],
+        ["150=0", "11=b", "11=a", "11=c", "11=a|14=3|6=100.003333"],
+    ),
+    "replace counts what has traded": ([BUY, SELL, "35=G|11=a2|41=a|38=3"], ["150=5|39=1|38=3|14=2|151=1"]),
+    "replace by the first name": (
+        [BUY + "|59=6|432=20270115|111=2", "35=G|11=a2|41=a|44=99", "35=G|11=a3|41=a|111=3|126=20270117-00:00:00"],
+        ["150=5|11=a3|44=99.00|111=3|126=20270117-00:00:00.000"],
+    ),
+    "name in use": ([BUY, "35=F|11=a|41=a"], ["35=9|37=1|39=0|102=6"]),
     "trailing": ([BUY, SELL, TRAIL], ["150=0|40=P|18=a|211=-150|836=1|636=N", "150=D|636=N|58=trailing"]),
     "bracket": ([BRACKET], ["150=0|66=l|11=a", "11=p|38=2|636=N", "11=s|40=3|636=N"]),
     "exits start": ([BRACKET, SELL], ["150=0", "150=F", "150=F", "11=p|150=D|636=Y", "11=s|150=D|636=N"]),
@@ -118,15 +138,24 @@ def test_reasons_of_refused_orders():
         *((BUY.replace("ACME", symbol), 1) for symbol in ("NONE", "A/B")),
         (BUY + "|59=6|126=19690101-00:00:00", 4),
         (f"{BUY}|{OLD}", 8),
-        *((f"{BUY}|{more}", 11) for more in ("59=2", "18=G", "110=1", "211=1", "388=0", "152=1")),
+        *((f"{BUY}|{more}", 11) for more in ("59=2", "18=G", "110=1", "168=1", "210=1", "211=1", "388=0", "152=1")),
         *((TRAIL.replace(*change), 11) for change in (("836=1", "836=0"), ("54=2", "54=1"), ("150", "1.5"))),
         (BUY.replace("54=1", "54=5"), 11),
         *((BUY.replace("38=5", f"38={quantity}"), 13) for quantity in ("0", "-1", "1.5", "." + "1" * 19)),
+        (BUY.replace("38=5", "38=999"), 3),
+        (BUY.replace("40=2", "40=K"), 11),
         (BUY + "|1=bob", 15),
         *((BUY.replace(*change), 99) for change in (("44=100", "44=0"), ("11=a", "11=a b"), ("100", "9" * 20))),
     ):
         (answer,) = venue.answers(text.replace("11=a|", f"11=n{venue.exchange.log_index}|"))
         assert has(answer, f"150=8|39=8|37=NONE|103={reason}|151=0|14=0|6=0"), (text, answer)
+
+
+def test_an_instrument_that_does_not_trade():
+    venue = Venue()
+    for status in (TradingStatus.HALTED, TradingStatus.CLOSED):
+        venue.execute(SetStatus("ACME", status))
+        assert has(venue.answers(BUY.replace("11=a", f"11={status.label}"))[0], "150=8|103=2")
 
 
 def test_faults_of_fields():

@@ -93,12 +93,15 @@ class Venue(OwnNumbers):
 
 DUP = "43=Y|122=NOW"
 LATE = stamp(START_S + 121)
+DAMAGED = wire("35=0|34=2").decode().replace("34=2", "34=3")
 SCRIPTS = {
     "logout": f"{LOGON}; > 35=5|34=2; < 35=5|34=2; closed",
     "no logon in time": "+ 5; closed",
     "garbage first": "! GET /; closed",
     "not a logon": "> 35=0|34=1; closed",
     "bad interval": "> 35=A|34=1|108=0; < 35=5|34=1; closed",
+    "interval too long": "> 35=A|34=1|108=3601; < 35=5|34=1; closed",
+    "next expected number": "> 35=A|34=1|108=3600|141=N|789=7; < 35=A|34=1|108=3600",
     "bad clock": f"> 35=A|34=1|108=1|52={LATE}; < 35=5; closed",
     "unknown target": "> 35=A|34=1|108=1|56=Y; < 35=5; closed",
     "market data begins at 1": "> 35=A|34=2|108=1|56=X-MD; < 35=5; closed",
@@ -121,6 +124,11 @@ SCRIPTS = {
     "silence": f"{LOGON}; + 9.9; + 0.1; < 35=0; + 4.9; + 0.1; < 35=1; + 9.9; + 0.1; closed",
     "test answered": f"{LOGON}; + 15; < 35=0; < 35=1; > 35=0|34=2; + 10; < 35=0",
     "wrong sender": f"{LOGON}; > 35=0|34=2|49=bob; < 35=3|373=9; < 35=5; closed",
+    "wrong target": f"{LOGON}; > 35=0|34=2|56=Y; < 35=3|371=56|373=9; < 35=5; closed",
+    "too long": f"{LOGON}; ! 8=FIX.4.4\x019=65536\x01; closed",
+    "wrong checksum first": f"! {DAMAGED}; closed",
+    "wrong checksum": f"{LOGON}; ! {DAMAGED}; > 35=1|34=2|112=a; < 112=a",
+    "empty and repeated": f"{LOGON}; > 35=D|34=2|11=; < 371=11|373=4; > 35=D|34=3|11=a|11=b; < 371=11|373=13",
     "wrong time": f"{LOGON}; > 35=0|34=2|52={LATE}; < 35=3|373=10; < 35=5; closed",
     "resent before it was sent": f"{LOGON}; > 35=0|34=1|43=Y|122={LATE}; < 373=10; < 35=5; closed",
     "resent without its time": f"{LOGON}; > 35=0|34=1|43=Y; < 371=122|373=1; > 35=0|34=2",
@@ -157,6 +165,18 @@ def test_a_lost_report_is_never_skipped():
     venue = Venue()
     venue.has_forgotten = True
     venue.run(f"{LOGON}; > 35=2|34=2|7=1|16=0; < 35=5|58=lost; closed")
+
+
+def test_rejects_from_the_client_are_noted_and_not_answered():
+    venue = Venue()
+    venue.run(f"{LOGON}; > 35=3|34=2|45=1|58=why; > 35=j|34=3|45=1")
+    assert venue.session.notes == ["the client rejected message 1: why", "the client rejected message 1: no text"]
+
+
+def test_a_thousand_early_messages_wait():
+    venue = Venue()
+    venue.run(f"{LOGON}; > 35=0|34=3; < 35=2; " + "; ".join(f"> 35=0|34={n}" for n in (*range(4, 1_010), 2)))
+    assert venue.session.next_incoming == 1_003
 
 
 def test_early_messages_take_bounded_memory():

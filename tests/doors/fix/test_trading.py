@@ -73,6 +73,28 @@ async def test_requests_their_answers_and_a_drop_copy():
         assert client.numbers == list(range(1, len(client.numbers) + 1))
 
 
+async def test_a_replace_that_the_node_refuses_has_the_status_of_its_order():
+    async with Venue() as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        requests = [BUY.format("a"), "35=G|11=b|41=a|44=0", "35=G|11=c|41=a|38=7", "35=G|11=d|41=c|59=2"]
+        await check(client, requests, "150=0", "35=9|37=1|39=0|102=99", "150=5", "35=9|11=d|41=c|37=1|39=0")
+        venue.order(Side.SELL, 100, 2)
+        old = f"35=G|11=e|41=a|38=9|43=Y|122={stamp(time.time() - 31)}"
+        await check(client, [old, "35=G|11=f|41=b|44=0"], "150=F", "35=9|37=1|39=1", "35=9|37=NONE|39=8")
+
+
+async def test_a_logout_cancels_only_the_orders_of_its_session_and_the_reports_follow_a_reset():
+    async with Venue() as venue:
+        other = await venue.log_on("alice@2", target="RAFTBOOK")
+        await check(other, [BUY.format("o")], "150=0")
+        client = await log_on(venue, more="|8013=Y|553=any|554=thing")
+        requests = [BUY.format("a"), "35=F|11=b|41=o", "35=H|11=o", "35=5"]
+        await check(client, requests, "35=A", "150=0", "35=9|102=1", "150=I|37=1", "35=5")
+        client = await log_on(venue)
+        await check(client, ["35=q|11=q|530=7"], "35=A", "150=4|11=a|58=disconnected", "35=r|533=1")
+        await check(other, [], "150=4|11=o")
+
+
 async def test_numbers_go_on_without_a_gap_until_the_client_resets_them():
     async with Venue() as venue:
         client = await log_on(venue)

@@ -17,11 +17,11 @@ from raftbook.doors.fix.protocol.logon import Logon, Purpose
 from raftbook.doors.fix.protocol.market import security_lists
 from raftbook.doors.fix.protocol.notes import note_of
 from raftbook.doors.fix.protocol.numbers import REPORTS_LOST, LogNumbers
-from raftbook.doors.fix.protocol.orders import ORDER_KINDS, Refusal, Terms, request_of
+from raftbook.doors.fix.protocol.orders import CHANGE_KINDS, ORDER_KINDS, Refusal, Terms, request_of
 from raftbook.doors.fix.protocol.reports import refusal_of
 from raftbook.doors.fix.protocol.service import Reject
 from raftbook.doors.fix.protocol.session import Now, Session, too_low
-from raftbook.doors.fix.protocol.status import mass_status, order_status
+from raftbook.doors.fix.protocol.status import mass_status, order_status, with_order
 from raftbook.doors.fix.protocol.steps import Log, Steps
 from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.vocabulary.command_bytes import decode_command, decode_logged, encode_command, encode_logged
@@ -209,8 +209,12 @@ class LoggedSession:
 
     def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
         """Through the log. Otherwise the refusal could be lost, or the request be resent and executed."""
-        kept = self._accepted.kept
-        self._steps.add(SessionRefusal(kept.session_id, kept.connection, next_incoming, note_of(refused)))
+        kept, log = self._accepted.kept, self._log
+        numbers = kept.session_id, kept.connection, next_incoming
+        if isinstance(refused, Refusal) and refused.kind in CHANGE_KINDS:
+            self._steps.add(lambda: SessionRefusal(*numbers, note_of(with_order(refused, log.exchange, numbers[0]))))
+        else:
+            self._steps.add(SessionRefusal(*numbers, note_of(refused)))
         self._accepted.mark(sends_reports=True)
 
     def _take_request(self, message: Message, next_incoming: int) -> None:

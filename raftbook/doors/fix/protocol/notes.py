@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftbook.doors.fix.protocol.codec import SOH
-from raftbook.doors.fix.protocol.orders import Named, Refusal
+from raftbook.doors.fix.protocol.orders import CHANGE_KINDS, Named, Refusal
 from raftbook.doors.fix.protocol.service import Reject
 from raftbook.vocabulary.types import NOTE_PATTERN
 
@@ -23,6 +23,7 @@ def note_of(refused: Refusal | Reject) -> str:
     else:
         values = [refused.kind, refused.reference, refused.reason, refused.detail]
         values += [value for named in refused.named for value in named]
+        values += refused.order or ()
     texts = ["" if value is None else str(value) for value in values]
     while True:
         escaped = [text.encode(_ESCAPES).decode() for text in texts]
@@ -38,6 +39,10 @@ def read_note(note: str) -> Refusal | Reject:
         number, kind, tag, reason, text = texts
         return Reject(int(number), kind, tag or None, int(reason), text)
     reference, reason, detail, *rest = texts
+    if first in CHANGE_KINDS:
+        name, _symbol, _side, *order = rest
+        known = (order[0], order[1]) if order else None
+        return Refusal(first, (Named(name),), reference, reason, detail or None, known)
     triples = zip(rest[::3], rest[1::3], rest[2::3], strict=True)
     named = tuple(Named(name, symbol or None, side or None) for name, symbol, side in triples)
     return Refusal(first, named, reference or None, reason, detail or None)

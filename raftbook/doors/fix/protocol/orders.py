@@ -39,6 +39,7 @@ ORDER_KINDS: Final = (
     kinds.ORDER_CANCEL_REPLACE_REQUEST,
     kinds.ORDER_MASS_CANCEL_REQUEST,
 )
+CHANGE_KINDS: Final = (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_CANCEL_REPLACE_REQUEST)
 FORBIDDEN: Final = "forbidden"
 """The reason for another account in tag 1. All others are those of the engine."""
 
@@ -128,6 +129,7 @@ class Refusal(NamedTuple):
     """A refused request of this `kind`. `named` has one item, except for a list.
 
     `reference` is the OrigClOrdID of a cancel or replace, the ListID of a list, and tag 530 of a mass cancel.
+    `order` is the OrderID and the OrdStatus of the order that a cancel or replace names, if the session has it.
     """
 
     kind: str
@@ -135,6 +137,7 @@ class Refusal(NamedTuple):
     reference: str | None
     reason: str
     detail: str | None
+    order: tuple[str, str] | None = None
 
 
 class _RefusedError(Exception):

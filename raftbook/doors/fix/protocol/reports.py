@@ -319,15 +319,20 @@ def _list_reject(refusal: Refusal, code: Field, time_ns: int, text: str) -> Outg
     )
 
 
+def id_and_status(order: OrderState) -> tuple[str, str]:
+    return str(order.order_id), _status_of(order)
+
+
 def _cancel_reject(refusal: Refusal, order: OrderState | None) -> list[Field]:
     reason = _DUPLICATE if refusal.reason == Reason.DUPLICATE_CLIENT_ORDER_ID else _OTHER
     if refusal.reason == Reason.UNKNOWN_ORDER:
         reason = _UNKNOWN_ORDER if order is None else _TOO_LATE
+    order_id, status = (refusal.order or (NO_ORDER, _REJECTED)) if order is None else id_and_status(order)
     return [
-        (tags.ORDER_ID, NO_ORDER if order is None else order.order_id),
+        (tags.ORDER_ID, order_id),
         (tags.CL_ORD_ID, refusal.named[0].client_order_id),
         (tags.ORIG_CL_ORD_ID, refusal.reference),
-        (tags.ORD_STATUS, _REJECTED if order is None else _status_of(order)),
+        (tags.ORD_STATUS, status),
         (tags.CXL_REJ_RESPONSE_TO, _RESPONSE_TO[refusal.kind]),
         (tags.CXL_REJ_REASON, reason),
     ]

@@ -7,8 +7,8 @@ from typing import Final
 
 from raftbook.doors.fix.protocol import orders, tags
 from raftbook.doors.fix.protocol.codec import Field, Message, Outgoing
-from raftbook.doors.fix.protocol.orders import Named
-from raftbook.doors.fix.protocol.reports import Names, no_order_report, status_report
+from raftbook.doors.fix.protocol.orders import Named, Refusal
+from raftbook.doors.fix.protocol.reports import Names, id_and_status, no_order_report, status_report
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.vocabulary.events import OrderState
@@ -66,6 +66,15 @@ def mass_status(message: Message, exchange: Exchange, kept: KeptSession) -> Iter
         status_report(order, time_ns, instrument, names, more(place))
         for place, (order, instrument, names) in enumerate(found, 1)
     )
+
+
+def with_order(refusal: Refusal, exchange: Exchange, session_id: int) -> Refusal:
+    """A refused cancel or replace with the order that it names, as that is now. Otherwise it would look rejected."""
+    kept, name = exchange.sessions.get(session_id), refusal.reference or ""
+    order = None if kept is None or name not in kept.names else exchange.order(kept.names[name])
+    if order is None or name not in (order.client_order_id, _names(order, exchange).current):
+        return refusal
+    return refusal._replace(order=id_and_status(order))
 
 
 def _optional(message: Message, tag: str) -> str | None:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import Protocol
 
 from raftbook.engine.exchange import Exchange
 from raftbook.vocabulary.commands import Command, SessionCommand
+
+LateStep = Callable[[], SessionCommand]
+"""Makes its command from the state, when all steps before it are executed."""
 
 
 class Log(Protocol):
@@ -31,7 +35,7 @@ class Steps:
         self._log = log
         self._account = account
         self._count = 0
-        self._waiting: deque[tuple[SessionCommand, Command | None]] = deque()
+        self._waiting: deque[tuple[SessionCommand | LateStep, Command | None]] = deque()
         """The node has not taken these yet."""
         self._entered: deque[int] = deque()
         """The sequences of those that were not executed at the last `review`."""
@@ -44,7 +48,7 @@ class Steps:
     def outstanding(self) -> int:
         return len(self._waiting) + len(self._entered)
 
-    def add(self, step: SessionCommand, request: Command | None = None) -> int:
+    def add(self, step: SessionCommand | LateStep, request: Command | None = None) -> int:
         """Returns its number, for `is_executed`."""
         self._waiting.append((step, request))
         self._count += 1
@@ -66,6 +70,14 @@ class Steps:
         self._waiting.clear()
 
     def _enter(self) -> None:
-        while self._waiting and (sequence := self._log.enter(self._account, *self._waiting[0])) is not None:
+        while self._waiting:
+            step, request = self._waiting[0]
+            if callable(step):
+                if self._entered:
+                    return
+                step = step()
+            sequence = self._log.enter(self._account, step, request)
+            if sequence is None:
+                return
             self._waiting.popleft()
             self._entered.append(sequence)
