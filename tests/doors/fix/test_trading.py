@@ -8,7 +8,7 @@ import time
 from raftbook.member.lost_connections import SILENT_REPORTS
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.types import MOST_SESSIONS_OF_ACCOUNT, Number, OrderType, Side, TimeInForce
-from tests.support.fix_text import has, stamp
+from tests.support.fix_text import has, stamp, wire
 from tests.support.fix_venue import Client, Venue
 from tests.support.memory_node import MemoryNode, make_config
 
@@ -221,3 +221,13 @@ async def test_logons_that_the_cluster_cannot_take():
         for number in range(MOST_SESSIONS_OF_ACCOUNT):
             await expect(await log_on(venue, sender=f"alice@{number}"), "35=A")
         assert "an account 20" in await (await log_on(venue)).next()
+
+
+async def test_the_reject_for_a_wrong_clock_follows_earlier_answers_and_is_resent():
+    async with Venue() as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        client.send(BUY.format("a"))
+        client.writer.write(wire(f"{BUY.format('b')}|{client.names}|34=4|52={stamp(time.time() - 600)}"))
+        await expect(client, "150=0|11=a", "35=3|45=4|373=10", "35=5")
+        client = await log_on(venue, 5)
+        await check(client, ["35=2|7=4|16=4"], "35=A", "35=3|45=4|373=10|43=Y")

@@ -63,6 +63,8 @@ BYTES_A_POLL: Final = 64 << 10
 _KIND: Final = re.compile(r"[A-Za-z0-9]{1,8}")
 _ANSWERED: Final = ""
 """Stands for an early message that was answered at once."""
+_LOGOUT: Final = parse("35=5\x01")
+"""Held in place of the next message, so that our Logout waits for the answers before it."""
 _MAX_NOTE_CHARACTERS: Final = 200
 
 
@@ -117,6 +119,7 @@ class Session:
         self._held: Message | None = None
         """The next message. It waits while reading is paused."""
         self._is_held_early = False
+        self._logout_reason = ""
         self._has_read_all = True
         self._unread_since_ns = now.wall_ns
         self._early: dict[int, str] = {}
@@ -371,6 +374,8 @@ class Session:
         self._held = None
         if service is None:
             self._take_first(message)
+        elif message is _LOGOUT:
+            self.log_out(self._logout_reason)
         else:
             self._take(message, service)
         return True
@@ -433,7 +438,10 @@ class Session:
         except FieldError as error:
             kind = message.kind if _KIND.fullmatch(message.kind) else message.kind[:1]
             reject = Reject(max(number, 0), kind, error.tag, error.reason, str(error))
-            if error.reason in (WRONG_COMP_ID, WRONG_TIME):
+            if error.reason in (WRONG_COMP_ID, WRONG_TIME) and number == expected:
+                service.reject(reject, self.next_incoming)  # The message has counted, so its Reject must not be lost.
+                self._held, self._logout_reason = _LOGOUT, reject.text
+            elif error.reason in (WRONG_COMP_ID, WRONG_TIME):
                 self.send(reject.message())
                 self.log_out(reject.text)
             elif number > expected and not is_reset:
