@@ -12,8 +12,11 @@ import httpx
 
 from raftbook.client import RaftbookClient, Session
 from raftbook.client.session import DEFAULT_WAIT_S
+from raftbook.doors.fix.protocol import kinds, orders, tags
+from raftbook.doors.fix.protocol.codec import Message, Outgoing, outgoing
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.json_format import command_to_json
+from raftbook.trial.fix_client import FixClient
 from raftbook.trial.ledger import Answer, Attempt, Ledger, Record
 from raftbook.trial.local_cluster import LocalCluster
 from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
@@ -196,7 +199,7 @@ class BinanceDoor(Door):
         await asyncio.gather(*map(submit, commands, attempts))
 
     async def _request(self, url: str, command: Command, attempt: Attempt, timeout_s: float) -> None:
-        assert isinstance(command, NewOrder | CancelOrder), "this door takes only orders and cancels"
+        command = _order_or_cancel(command)
         symbol = self.cluster.config.instruments[0].symbol
         signed: dict[str, Any] = {"symbol": symbol, "timestamp": _now_ms() + self._ahead_ms, "signature": "any"}
         response = await self._http.request(
@@ -242,4 +245,106 @@ def _in_binances_words(command: NewOrder | CancelOrder) -> dict[str, Any]:
     }
 
 
-DOORS: Final[Mapping[str, type[Door]]] = {"http": HttpDoor, "stream": StreamDoor, "binance": BinanceDoor}
+class FixDoor(Door):
+    """A FIX trading session, for limit orders and cancels of one account. It stays at a node until that fails.
+
+    It sends each command once, and leaves the rest to the session. So only the first attempt gets the answer. Later
+    ones count as refused, and the log may have only one copy. The cluster needs `enable_fix`, and no keys or TLS.
+    """
+
+    takes_not_after = False
+    chooses_nodes = True
+    TEST_EVERY: Final = 25
+    """A TestRequest follows each request whose number is a multiple of this. So heartbeats come between reports."""
+
+    def __init__(self, cluster: LocalCluster, ledger: Ledger) -> None:
+        super().__init__(cluster, ledger)
+        self._client: FixClient | None = None
+        self._unanswered: dict[int, tuple[Command, Attempt]] = {}
+        """By MsgSeqNum."""
+
+    async def _send(self, node_id: str, commands: list[Command], attempts: list[Attempt], wait_s: float) -> None:
+        client = self._client or self._new_client(_order_or_cancel(commands[0]).account)
+        for attempt in attempts:
+            attempt.outcome = "refused"
+        sent = {command for command, _ in self._unanswered.values()}
+        if not await self._log_on(client, node_id, wait_s):
+            return
+        for command, attempt in zip(map(_order_or_cancel, commands), attempts, strict=True):
+            if command not in sent:
+                number = client.request(*_in_fix_words(command))
+                self._unanswered[number], attempt.outcome = (command, attempt), "unknown"
+                if number % self.TEST_EVERY == 0:
+                    client.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, number)))
+        await client.wait_for_answers(wait_s + TIMEOUT_S)
+
+    def _new_client(self, account: str) -> FixClient:
+        self._client = FixClient(account, self.cluster.config.fix.comp_id, self._answered)
+        self.ledger.fix_reports[account] = self._client.reports
+        return self._client
+
+    async def _log_on(self, client: FixClient, node_id: str, wait_s: float) -> bool:
+        if not client.is_logged_on:
+            address = self.cluster.config.fix_address(node_id)
+            assert address is not None, "call `enable_fix` before the cluster starts"
+            await client.log_on(address.host, address.port, wait_s + TIMEOUT_S)
+        return client.is_logged_on
+
+    def _answered(self, number: int, message: Message) -> None:
+        _, attempt = self._unanswered.pop(number)
+        if message.kind == kinds.REJECT:
+            attempt.outcome = "refused"
+        elif message.kind == kinds.ORDER_CANCEL_REJECT or message.has(tags.ORD_REJ_REASON):
+            self.ledger.answered(attempt, Answer(False, None, None))
+        else:  # The fills of a new order follow in reports of their own.
+            log_index = int(message.text(tags.EXEC_ID).partition("-")[0])
+            self.ledger.answered(attempt, Answer(True, message.whole(tags.ORDER_ID), None, log_index=log_index))
+
+    async def aclose(self) -> None:
+        """Logs out, at another node if need be. Otherwise the cluster would log the end of the connection later."""
+        client, self._client = self._client, None
+        if client is None:
+            return
+        try:
+            for node_id in 2 * self.cluster.node_ids:
+                if await self._log_on(client, node_id, WAIT_S) and await client.log_out(WAIT_S + TIMEOUT_S):
+                    return
+        finally:
+            client.hang_up()
+
+
+def _order_or_cancel(command: Command) -> NewOrder | CancelOrder:
+    assert isinstance(command, NewOrder | CancelOrder), "this door takes only orders and cancels"
+    return command
+
+
+def _in_fix_words(command: NewOrder | CancelOrder) -> tuple[str, Outgoing]:
+    """The ClOrdID and the message."""
+    if isinstance(command, CancelOrder):
+        name = f"cancel-{command.client_order_id}"
+        names = (tags.CL_ORD_ID, name), (tags.ORIG_CL_ORD_ID, command.client_order_id)
+        return name, outgoing(kinds.ORDER_CANCEL_REQUEST, *names)
+    fields = command_to_json(command)
+    return command.client_order_id, outgoing(
+        kinds.NEW_ORDER_SINGLE,
+        (tags.CL_ORD_ID, command.client_order_id),
+        (tags.SYMBOL, command.symbol),
+        (tags.SIDE, _value_for(command.side, orders.SIDES)),
+        (tags.ORD_TYPE, _value_for(command.order_type, orders.ORDER_TYPES)),
+        (tags.TIME_IN_FORCE, _value_for(command.time_in_force, orders.TIMES_IN_FORCE)),
+        (tags.PRICE, str(fields["price"])),
+        (tags.ORDER_QTY, str(fields["quantity"])),
+        (tags.EXEC_INST, orders.POST_ONLY if command.post_only else None),
+    )
+
+
+def _value_for(meaning: object, meanings: Mapping[str, object]) -> str:
+    return next(value for value, other in meanings.items() if other is meaning)
+
+
+DOORS: Final[Mapping[str, type[Door]]] = {
+    "http": HttpDoor,
+    "stream": StreamDoor,
+    "binance": BinanceDoor,
+    "fix": FixDoor,
+}

@@ -11,13 +11,14 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
+from raftbook.doors.fix.protocol.codec import Outgoing
 from raftbook.vocabulary.commands import Command
 
 Report = Mapping[str, Any]
 
 
 class Answer(NamedTuple):
-    """The parts of a definite answer that the check needs. Not every door tells the last three.
+    """The parts of a definite answer that the check needs. A door leaves out what it does not tell.
 
     `submission` is (origin, sequence). `fingerprint` is a hash of the whole report.
     """
@@ -79,6 +80,8 @@ class Ledger:
         """The highest log index that a trader was told."""
         self.growth_times: list[float] = []
         """When `last_index` grew. Traders see commits in this way."""
+        self.fix_reports: dict[str, list[Outgoing]] = {}
+        """What the FIX trading session of each account has received."""
 
     def add(self, commands: Iterable[Command]) -> list[Record]:
         records = [Record(command) for command in commands]

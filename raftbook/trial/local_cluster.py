@@ -163,6 +163,14 @@ class LocalCluster:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def enable_fix(self) -> None:
+        """Gives each node a FIX address on a free port. Call it before the nodes start."""
+        config, replace = self.config, msgspec.structs.replace
+        taken = {address.port for node in config.nodes for address in (node.peer, node.api)}
+        ports = iter(free_ports(len(config.nodes), besides=taken))
+        nodes = tuple(replace(node, fix_address=f"127.0.0.1:{next(ports)}") for node in config.nodes)
+        self.config = replace(config, nodes=nodes, fix=replace(config.fix, enabled=True))
+
     # ---------------------------------------------------------------- what is where
 
     def url(self, node_id: str) -> str:

@@ -11,6 +11,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple, cast
 
+from raftbook.doors.fix.protocol import kinds
+from raftbook.doors.fix.protocol.codec import Outgoing
+from raftbook.doors.fix.protocol.reports import message_of
+from raftbook.engine.exchange import Exchange
 from raftbook.errors import DamagedLogError, NotHeldError
 from raftbook.json_format import Json, report_to_json
 from raftbook.member.member import CONFIGURATION_ORIGIN
@@ -32,7 +36,7 @@ from raftbook.vocabulary.commands import (
 )
 from raftbook.vocabulary.events import SessionRejection
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import NO_ORIGIN
+from raftbook.vocabulary.types import NO_ORIGIN, SessionType
 
 EXAMPLES_SHOWN: Final = 3
 OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode)
@@ -83,6 +87,17 @@ def with_commands(entry: LogEntry, executions: Iterable[Execution]) -> Iterator[
         found = None if one.origin == NO_ORIGIN else commands[one.origin, one.sequence]
         if isinstance(found, Command) and (one.accepted or not isinstance(one.events[0], SessionRejection)):
             yield found, one
+
+
+def reports_of(exchange: Exchange, account: str, session_type: SessionType) -> list[Outgoing]:
+    """All reports of the account's FIX session, as its client should get them."""
+    session = exchange.sessions.find(account, None, session_type)
+    if session is None:
+        return []
+    if session.outbox.first != 1:
+        raise NotHeldError(f"the FIX session of {account} no longer keeps its first reports; trade for a shorter time")
+    reports = map(session.outbox.report, range(1, session.outbox.end))
+    return [message_of(report, account, exchange.instruments) for report in reports if report is not None]
 
 
 def check_logs(
@@ -158,6 +173,7 @@ class _Check:
                 self._executed(command, execution)
         self.audit.finish()
         self._check_counts()
+        self._check_fix_reports()
         self._check_real_time([answered for record in ledger.records for answered in self._confirmed(record)])
 
     def _require(self, holds: bool, what: str, case: object) -> None:
@@ -198,6 +214,14 @@ class _Check:
         ticks, reads = self.counts["ticks"], self._ledger.barriers
         if reads is not None and not self.counts["removals"]:
             self._require(ticks <= reads, "excess of ticks", f"{ticks} for {reads} linearizable reads")
+
+    def _check_fix_reports(self) -> None:
+        """A session gets its reports once and in order. It may lack those after its last answer."""
+        for account, got in self._ledger.fix_reports.items():
+            kept = reports_of(self.state.exchange, account, SessionType.TRADING)
+            logged = (report for report in kept if report.kind != kinds.REJECT)
+            wrong = next((report for report in got if report != next(logged, None)), None)
+            self._require(wrong is None, "FIX sessions got other reports than the log has", (account, wrong))
 
     def _confirmed(self, record: Record) -> Iterator[tuple[Attempt, list[_Copy]]]:
         """Checks each definite answer, and yields it with the copies that it may tell of."""
@@ -253,7 +277,7 @@ def _tells_of(attempt: Attempt, answer: Answer, copy: _Copy) -> bool:
     if answer.submission is not None:
         return answer == copy.answer
     # The door tells only what became of the order.
-    is_same = answer[:3] == copy.answer[:3] if answer.is_accepted else not copy.answer.is_accepted
+    is_same = all(told in (None, logged) for told, logged in zip(answer, copy.answer, strict=True))
     return is_same and attempt.node_id in (None, copy.node_id)
 
 

@@ -97,7 +97,8 @@ def plain_orders(symbol: str, account: str, seed: object, *, sets_not_after: boo
         if time_in_force is TimeInForce.GTC:
             resting.append(name)
         side = draw.choice((Side.BUY, Side.SELL))
-        price, quantity = Number(10_000 + 25 * draw.randint(-8, 8), 2), Number(draw.randint(1, 20), 0)
+        price = Number(10_000 + 25 * draw.randint(-8, 8), 2).in_lowest_terms()  # As the FIX door logs it.
+        quantity = Number(draw.randint(1, 20), 0)
         order = NewOrder(
             symbol, account, name, side, OrderType.LIMIT, time_in_force, price, quantity, 0.8 < kind <= 0.9
         )

@@ -132,7 +132,8 @@ def _voters(seed: int, options: argparse.Namespace) -> tuple[int, ...]:
 
 
 def _door(seed: int, options: argparse.Namespace) -> str:
-    return options.door or list(DOORS)[seed % len(DOORS)]
+    """Each door meets each number of nodes."""
+    return options.door or list(DOORS)[seed // len(options.nodes) % len(DOORS)]
 
 
 def _again(seed: int, options: argparse.Namespace) -> str:

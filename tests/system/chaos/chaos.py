@@ -256,10 +256,11 @@ class Chaos:
         return True
 
     async def _lose_client_packets(self, fault: Fault, node_id: str) -> bool:
-        port = self._cluster.config.node(node_id).api.port
+        config = self._cluster.config
         with ExitStack() as rules:
-            rules.enter_context(losing(port, "to", probability=fault.amount))
-            rules.enter_context(losing(port, "from", probability=fault.amount))
+            for address in (config.node(node_id).api, config.fix_address(node_id)):
+                rules.enter_context(losing(address.port, "to", probability=fault.amount))
+                rules.enter_context(losing(address.port, "from", probability=fault.amount))
             await asyncio.sleep(fault.duration_s)
         return True
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from raftbook.config.cluster import BinanceConfig, LimitsConfig
+from raftbook.config.cluster import BinanceConfig, FixConfig, LimitsConfig
 from raftbook.errors import RaftbookError
 from raftbook.replication.storage.disk import FileDisk
 from raftbook.replication.storage.write_ahead_log import inspect
@@ -40,6 +40,8 @@ RESERVE_BYTES: Final = 4 << 20
 """Small, as the disks are."""
 COMPACTING: Final = {"RAFTBOOK_LIMITS_SNAPSHOT_ENTRIES": "150", "RAFTBOOK_LIMITS_LOG_RETAIN_ENTRIES": "60"}
 """Environment of a node."""
+LATE_RESENDS: Final = FixConfig(max_resent_age_s=3_600)
+"""A request that is too old never becomes a command, so the check would not find its refusal."""
 BALLAST: Final = "ballast"
 REJOIN_S: Final = 3.0
 """Without a leader for so long, a node that is rebuilt gives up, and goes on when it is started."""
@@ -69,7 +71,8 @@ class ChaosCluster(SystemCluster):
             limits=limits,
             **funded_market([*accounts_of(node_count + 1), "probe"]),
         )
-        self.config = msgspec.structs.replace(self.config, binance=BinanceConfig(enabled=True))
+        self.config = msgspec.structs.replace(self.config, binance=BinanceConfig(enabled=True), fix=LATE_RESENDS)
+        self.enable_fix()
         folder.mkdir(parents=True, exist_ok=True)
         if witness is not None:
             for node_id in self.others(witness):
@@ -143,7 +146,7 @@ class ChaosCluster(SystemCluster):
         own, urls = self.config.node(node_id), ",".join(map(self.url, self.others(node_id)))
         addresses = ("--peer-address", own.peer_address, "--api-address", own.api_address)
         folder = ("--data-dir", str(self.disk(node_id)))
-        self.run(node_id, "node", "join", urls, "--id", node_id, *addresses, *folder)
+        self.run(node_id, "node", "join", urls, "--id", node_id, *addresses, "--fix-address", own.fix_address, *folder)
 
     def wipe(self, node_id: str) -> None:
         super().wipe(node_id)

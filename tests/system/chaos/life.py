@@ -100,6 +100,7 @@ async def _live(
             outcome.failed_orders = sum(not record.is_settled for record in clients.records)
             outcome.violations += observer.violations
             outcome.observations, outcome.fresh_reads = observer.observations, observer.fresh_reads
+        await asyncio.gather(*(trader.door.aclose() for trader in clients.traders))  # A FIX logoff is in the log too.
         await check_against_logs(cluster, clients)
         outcome.submissions = len(clients.records)
 

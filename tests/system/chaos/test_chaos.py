@@ -29,7 +29,7 @@ DEADLINE_S = 540.0
 FEWEST_FAULTS = 3
 FEWEST_SUBMISSIONS = 100
 
-SEEDS = [(6141, (3,), "binance"), (14704, (5,), "stream"), (2, (1, 3, 5, 3), "http")]
+SEEDS = [(6141, (3,), "binance"), (14704, (5,), "stream"), (2, (1, 3, 5, 3), "http"), (1205, (3,), "fix")]
 """(seed, numbers of voters, door): together they have every kind of fault. In one, nodes compact their logs."""
 
 
