@@ -3,6 +3,7 @@
 BIN := .venv/bin
 BENCH := all --against stock
 CHAOS := --seeds 1-20
+FIX_FAILOVER :=
 FUZZ_API := --max-examples 200
 MUTANTS :=
 SIMULATE := --seeds 200
@@ -11,7 +12,7 @@ SIMULATE := --seeds 200
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test test-system test-campaigns test-long lint types docs docs-serve bench simulate remedies chaos fuzz-api \
-	mutants compiled interpreted test-compiled test-interpreted format lock clean
+	fix-failover mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
 	$(BIN)/raftbook demo
@@ -68,6 +69,11 @@ remedies: .venv/ready
 # CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens.
 chaos: .venv/ready
 	$(BIN)/python -m tests.system.chaos $(CHAOS)
+
+# QuickFIX trades for ten minutes while its node and the leader are killed. FIX_FAILOVER="--rounds 2 --round-s 10" is shorter.
+fix-failover: .venv/ready
+	$(BIN)/python -m tests.system.fix_engines.installation
+	$(BIN)/python -m tests.system.fix_engines.failover $(FIX_FAILOVER)
 
 # Sends a real node what its OpenAPI document allows and forbids. FUZZ_API="--seed 7 --max-examples 20" repeats a run.
 fuzz-api: .venv/ready
