@@ -132,3 +132,11 @@ groups:
         annotations:
           summary: "Log time is {{ $value | humanizeDuration }} ahead of the nodes' clocks"
           description: "Most clocks were ahead for a while. Until the correct clocks catch up, commands whose own `not_after` is before log time are refused."
+
+      - alert: RaftbookFixReportsPileUp
+        expr: max by (job) (raftbook_fix_waiting_reports_ratio) > 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Unsent reports fill {{ $value | humanizePercentage }} of what a FIX session can keep"
+          description: "When it is full, the oldest are lost. `raftbook fix sessions` shows the session. Ask its client to log on, or run `raftbook fix forget` if nobody needs it."

@@ -56,6 +56,8 @@ TYPES: Final[Mapping[str, Any]] = {
     "Asset": answers.Asset,
     "Balance": answers.Balance,
     "ClusterNode": http_answers.Peer,
+    "FixSession": http_answers.FixSession,
+    "FixSummary": http_answers.FixSummary,
     "Cluster": http_answers.Cluster,
     "IndexedDigest": http_answers.IndexedDigest,
     "Node": http_answers.Node,

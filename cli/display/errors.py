@@ -47,9 +47,9 @@ def sentence_of(error: RaftbookError) -> str:
     if isinstance(error, InvalidCommandError):
         return _FIELDS_AT_FAULT.sub(lambda match: ", ".join(map(option_of, match[0].split(", "))), str(error))
     sentence = str(error)
-    for path, command in (("instruments", "instruments"), ("assets", "asset list")):
+    for path, command in (("instruments", "instruments"), ("assets", "asset list"), ("fix/sessions", "fix sessions")):
         sentence = sentence.replace(f"GET /v1/{path} lists", f"`raftbook {command}` lists")
-    return sentence
+    return sentence.replace("set accept_report_loss", "add --accept-report-loss")
 
 
 def option_of(field: str) -> str:

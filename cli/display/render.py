@@ -366,7 +366,15 @@ def clusters_view(cluster: Json) -> Group:
     from rich.console import Group
 
     clusters = [shard["cluster"] for shard in cluster["shards"]] if "shards" in cluster else [cluster]
-    return Group(*(cluster_table(one) for one in clusters if one))
+    return Group(*(Group(cluster_table(one), *_fix_lines(one)) for one in clusters if one))
+
+
+def _fix_lines(cluster: Json) -> list[str]:
+    if "fix_sessions" not in cluster:
+        return []
+    summary = cluster["fix_sessions"]
+    connected = ", ".join(f"{count:,} at {node}" for node, count in summary["connected"].items())
+    return [f"FIX sessions: {summary['count']:,}, connected: {connected or 'none'}"]
 
 
 def verification_table(verification: Verification) -> FittingTable:

@@ -68,6 +68,8 @@ __all__ = [
     "Feed",
     "FeedMessage",
     "Fill",
+    "FixSession",
+    "FixSummary",
     "IndexedDigest",
     "Indication",
     "Instrument",

@@ -418,6 +418,10 @@ class SyncClient(Blocking[RaftbookClient]):
     cluster = blocking(RaftbookClient.cluster)
     node = blocking(RaftbookClient.node)
     verify = blocking(RaftbookClient.verify)
+    fix_sessions = blocking(RaftbookClient.fix_sessions)
+    end_fix_session = blocking(RaftbookClient.end_fix_session)
+    reset_fix_session = blocking(RaftbookClient.reset_fix_session)
+    forget_fix_session = blocking(RaftbookClient.forget_fix_session)
     get = blocking(RaftbookClient.get)
 
     feed = made_from(RaftbookClient.feed, SyncFeed)

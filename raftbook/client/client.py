@@ -32,7 +32,7 @@ from raftbook.client.tables import BookTable, Table, documents_of
 from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
-from raftbook.client.transport.http import HttpExchange, read_anywhere
+from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
         Changes,
         Cluster,
         Fill,
+        FixSession,
         Instrument,
         LedgerLine,
         Node,
@@ -649,6 +650,45 @@ class RaftbookClient:
     async def verify(self) -> Verification:
         """Checks that all nodes hold the same state and the same history, up to one log index."""
         return await verify(self)
+
+    # ---------------------------------------------------------------- FIX sessions
+
+    async def fix_sessions(self, *, account: str | None = None, **read: Unpack[ReadOptions]) -> Table[FixSession]:
+        """Returns the trading and drop copy sessions with their numbers, sorted by their CompIDs."""
+        return documents_of(await self._read("/v1/fix/sessions", read, account=account))
+
+    async def end_fix_session(self, sender: str, target: str) -> FixSession:
+        """Closes the connection of a FIX session. Its client can log on again, and loses no report.
+
+        `sender` and `target` are the CompIDs that the client sends. Requires an admin key. Raises ProblemError if the
+        session is unknown or has no connection, and OutcomeUnknownError if the answer is lost.
+        """
+        return await self._control_session("POST", sender, target, "/end", accept_report_loss=False)
+
+    async def reset_fix_session(self, sender: str, target: str, *, accept_report_loss: bool = False) -> FixSession:
+        """Like `end_fix_session`, but also sets the numbers of both sides to 1. It needs no connection.
+
+        Sent reports cannot be resent afterwards. If the client could miss one, this raises ProblemError with the code
+        `reports_at_risk`, unless you set `accept_report_loss`.
+        """
+        return await self._control_session("POST", sender, target, "/reset", accept_report_loss=accept_report_loss)
+
+    async def forget_fix_session(self, sender: str, target: str, *, accept_report_loss: bool = False) -> FixSession:
+        """Like `reset_fix_session`, but drops the session with all its reports. Its open orders stay."""
+        return await self._control_session("DELETE", sender, target, "", accept_report_loss=accept_report_loss)
+
+    async def _control_session(
+        self, method: str, sender: str, target: str, action: str, *, accept_report_loss: object
+    ) -> FixSession:
+        if not isinstance(accepts := plain(accept_report_loss), bool):
+            raise TypeError(f"accept_report_loss: expected True or False; got {shortened(accept_report_loss)}")
+        path = f"/v1/fix/sessions/{quoted(sender=sender)}/{quoted(target=target)}{action}"
+        parameters = {"accept_report_loss": "true"} if accepts else {}
+        await self._learn_cluster()
+        answer = await send_once(
+            self._http, self._nodes, method, path, parameters, timeout_s=self._timeout_s + READ_WAIT_S
+        )
+        return cast("FixSession", document_of(answer))
 
     # ---------------------------------------------------------------- streams
 

@@ -476,6 +476,40 @@ class ClusterNode(TypedDict):
     lag: int | None
 
 
+class FixSession(TypedDict):
+    """A FIX session. `sender` and `target` are the CompIDs that its client sends. `node` has its connection, if any.
+
+    `next_incoming` and `next_outgoing` are the next MsgSeqNum from and to the client. They are those of the log, so
+    they lack the latest heartbeats while it is connected.
+
+    It keeps `resendable_reports`, which were sent, and `waiting_reports`, which follow the next Logon. With
+    `has_lost_reports`, more have waited than it could keep, and the client must reset its numbers. At `forget_at`, the
+    cluster forgets a session that stays without connection and open orders.
+    """
+
+    sender: str
+    target: str
+    account: str
+    session_type: Literal["trading", "drop_copy"]
+    node: str | None
+    cancel_on_disconnect: bool
+    next_incoming: int
+    next_outgoing: int
+    open_orders: int
+    resendable_reports: int
+    waiting_reports: int
+    has_lost_reports: bool
+    forget_at: int | None
+
+
+class FixSummary(TypedDict):
+    """How many trading and drop copy sessions the cluster has, and how many are `connected` to each node."""
+
+    count: int
+    connected: dict[str, int]
+    with_lost_reports: int
+
+
 class Cluster(TypedDict):
     """The cluster as one node sees it.
 
@@ -487,6 +521,8 @@ class Cluster(TypedDict):
 
     `kept_out` lists the nodes that this one has just refused, each with the reason. Such a node belongs to another
     cluster of this name, or runs twice.
+
+    `fix_sessions` is there if FIX is enabled, or if there are sessions.
     """
 
     name: str
@@ -497,6 +533,7 @@ class Cluster(TypedDict):
     voters: NotRequired[list[str]]
     next_vote: NotRequired[str]
     kept_out: NotRequired[dict[str, str]]
+    fix_sessions: NotRequired[FixSummary]
     nodes: list[ClusterNode]
 
 

@@ -20,20 +20,29 @@ from raftbook.desk.reads import Reads
 from raftbook.desk.report_warnings import ReportWarnings
 from raftbook.desk.request import Request, random_client_order_id
 from raftbook.desk.service import Service
-from raftbook.errors import BusyError, InvalidCommandError, RaftbookError
+from raftbook.errors import (
+    BusyError,
+    InvalidCommandError,
+    NotHeldError,
+    OutcomeUnknownError,
+    ProblemError,
+    RaftbookError,
+)
 from raftbook.feed import Channel, MarketChannel
 from raftbook.json_format import Admit, Conditions, admitted, command_from_fields
 from raftbook.json_format.decimals import Decimals, ExchangeDecimals
 from raftbook.security.hmac_secrets import read_master
-from raftbook.vocabulary.commands import CancelAll, Command, SessionCommand, SessionRequest
-from raftbook.vocabulary.events import OrderEvent
+from raftbook.vocabulary.commands import CancelAll, Command, SessionCommand, SessionControl, SessionRequest
+from raftbook.vocabulary.events import OrderEvent, SessionRejection
 from raftbook.vocabulary.execution import Report
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import NEWEST_LEVEL, Role, SessionAction
 
 _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
 """Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
 _LOOK_AGAIN_S: Final = 0.02
 """How often a session asks whether most orders of its mass cancel are canceled."""
+_CONTROL_S: Final = 2
+"""How long an administrator's command for a session is valid. It is short, since the session may change meanwhile."""
 
 
 class NodeDesk(Desk):
@@ -135,6 +144,23 @@ class NodeDesk(Desk):
 
     def writer(self, caller: Caller) -> ReportWriter:
         return ReportWriter(self._service.state.exchange.instruments, caller)
+
+    async def control_session(self, caller: Caller, session_id: int, action: SessionAction) -> None:
+        """Returns when it is done. Raises OutcomeUnknownError, or another error if nothing was done."""
+        caller.check_current()
+        caller.check_role(Role.ADMIN)
+        service = self._service
+        command = SessionControl(session_id, action, service.log_time_now + _CONTROL_S * 10**9)
+        sequence = service.enter_for_session("", command, None)
+        execution = None
+        with contextlib.suppress(NotHeldError):
+            execution = (await service.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S))[0].execution
+        if execution is None:
+            raise OutcomeUnknownError(
+                "nobody has confirmed it in time; GET /v1/fix/sessions lists the session as it is"
+            )
+        if isinstance(event := execution.events[-1], SessionRejection):
+            raise ProblemError(409, event.reason.value, "the command came too late, and nothing was done; try again")
 
 
 class NodeVisit(Visit):

@@ -13,6 +13,7 @@ from raftbook.desk.service import Node
 from raftbook.doors.binance.door import binance_door
 from raftbook.doors.callers import admit
 from raftbook.doors.fix.door import FixDoor
+from raftbook.doors.fix.metrics import FixFigures, fix_metrics
 from raftbook.doors.v1.door import door_of_node
 from raftbook.listening import ListenAddress
 from raftbook.server.entrance import Door, Entrance
@@ -30,7 +31,16 @@ class NodeApp(Entrance):
         config, counts = service.config, RequestCounts()
         self.desk = desk = NodeDesk(service)
         doors = [*more_doors, binance_door(desk)] if config.binance.enabled else [*more_doors]
-        doors.append(door_of_node(desk, service, counts.collect, lambda: server().collect()))
+        self.fix_figures = FixFigures()
+        doors.append(
+            door_of_node(
+                desk,
+                service,
+                partial(fix_metrics, self.fix_figures, service),
+                counts.collect,
+                lambda: server().collect(),
+            )
+        )
         own_address = config.node(service.node_id).api_address
         origins = AllowedOrigins(lambda: service.nodes.api_addresses, own_address, config.security.allowed_origins)
         super().__init__(doors, partial(admit, desk), origins, counts, config.security.trusted_proxies)
@@ -42,7 +52,7 @@ def open_fix_door(app: ASGIApp, server: BoundedServer, node_id: str) -> FixDoor 
     address = app.desk.reads.config.fix_address(node_id)
     if address is None:
         return None
-    door = FixDoor(app.desk, server, ListenAddress.for_fix(node_id, address).bind)
+    door = FixDoor(app.desk, server, ListenAddress.for_fix(node_id, address).bind, app.fix_figures)
     door.start()
     return door
 

@@ -106,6 +106,9 @@ LONG_COMMANDS_LEVEL: Final = 4
 SESSIONS_LEVEL: Final = 4
 """From this feature level on, the exchange has sessions."""
 
+DROP_COPY_SUFFIX: Final = "-DC"
+"""What the TargetCompID of a drop copy has after the cluster's `comp_id`."""
+
 MOST_SESSIONS: Final = 1_000
 MOST_SESSIONS_OF_ACCOUNT: Final = 20
 

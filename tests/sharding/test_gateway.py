@@ -454,4 +454,6 @@ async def test_the_gateway_takes_no_command_of_a_session(market):
     taken = [service.taken for service in market.services.values()]
     reports = (await market.http.post("/v1/commands", json=AS_JSON)).json()
     assert [(report["origin"], report["field"]) for report in reports] == [(None, "op")] * len(AS_JSON)
+    for answer in (await market.http.get("/v1/fix/sessions"), await market.http.delete("/v1/fix/sessions/a/RAFTBOOK")):
+        assert (answer.status_code, "ask a node of the shard" in answer.text) == (409, True)
     assert [service.taken for service in market.services.values()] == taken

@@ -54,7 +54,8 @@ class Venue:
         if node is None:
             self.node.execute(ACME)
         self.server = server_of(self.node, tls)
-        self.door = FixDoor(self.server.server_state.app.desk, self.server, self._bind)
+        self.app = self.server.server_state.app
+        self.door = FixDoor(self.app.desk, self.server, self._bind, self.app.fix_figures)
         self._writers = []
 
     def _bind(self):

@@ -118,6 +118,11 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
             sentences.append(
                 f"the clock of {node['id']} is {abs(ahead_s):,.0f} s {where} the others; check that NTP runs there"
             )
+    if lost := cluster.get("fix_sessions", {}).get("with_lost_reports"):
+        sentences.append(
+            f"FIX sessions that have lost reports: {lost:,}; `raftbook fix sessions` shows them, and their clients "
+            "must log on with MsgSeqNum 1"
+        )
     if cluster.get("next_vote"):
         sentences.append(cluster["next_vote"])
     level, newest = cluster.get("feature_level") or 1, min(node.get("newest_level") or 1 for node in cluster["nodes"])

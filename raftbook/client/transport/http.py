@@ -12,7 +12,7 @@ from raftbook.client.transport.answers import Answer, answer_of
 from raftbook.client.transport.ids import random_id
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
-from raftbook.errors import ProblemError, RaftbookError, UnreachableError
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
 
 if TYPE_CHECKING:
@@ -199,3 +199,26 @@ async def read_anywhere(
     nodes.stale_since = answer.stale_since
     nodes.heard(answer.log_index)
     return answer
+
+
+async def send_once(
+    http: HttpExchange, nodes: Nodes, method: str, path: str, parameters: dict[str, str], *, timeout_s: float
+) -> Answer:
+    """For a request that must not be repeated. It goes to the next node only if the last one has done nothing."""
+    failures: list[RaftbookError] = []
+    for url in nodes.round():
+        try:
+            answer = await http.request(url, method, path, parameters, timeout_s=timeout_s, busy_timeout_s=timeout_s)
+        except LostAnswerError as error:
+            raise OutcomeUnknownError(f"{error}; check whether it was done before you try again") from error
+        except (UnreachableError, ProblemError) as error:
+            if error.code == OutcomeUnknownError.code:
+                raise OutcomeUnknownError(str(error)) from error
+            if not another_may_serve(error):
+                raise
+            failures.append(error)
+            nodes.move_on(url)
+        else:
+            nodes.heard(answer.log_index)
+            return answer
+    raise failure_of_all(failures)

@@ -16,6 +16,7 @@ from raftbook.desk.feeds.alarm import Alarm
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.doors.fix.connection import FixConnection, OpenService
 from raftbook.doors.fix.market_data import MarketData
+from raftbook.doors.fix.metrics import FixFigures
 from raftbook.doors.fix.protocol.logon import Logon, Purpose
 from raftbook.doors.fix.trading import Trading
 from raftbook.errors import ProblemError, RaftbookError
@@ -37,11 +38,14 @@ class FixDoor:
     A node that is not ready refuses connections. Some engines never leave a host that accepts them and closes them.
     """
 
-    def __init__(self, desk: NodeDesk, server: BoundedServer, bind: Callable[[], socket.socket]) -> None:
+    def __init__(
+        self, desk: NodeDesk, server: BoundedServer, bind: Callable[[], socket.socket], figures: FixFigures
+    ) -> None:
         self.comp_id = desk.reads.config.fix.comp_id
         self._desk = desk
         self._server = server
         self._bind = bind
+        self._figures = figures
         self._acceptor: Acceptor | None = None
         self._listens_from = 0.0
         self._alarm = Alarm()
@@ -99,9 +103,11 @@ class FixDoor:
 
     def disconnected(self, connection: FixConnection, /) -> None:
         self._connections.discard(connection)
+        self._figures.refused_logons += connection.session.has_refused_logon
         logon = connection.logon
         if logon is not None and self._logged_on.get((logon.sender, logon.target)) is connection:
             del self._logged_on[logon.sender, logon.target]
+            self._figures.connections[logon.purpose] -= 1
 
     def decide(self, connection: FixConnection, logon: Logon, /) -> None:
         session = connection.session
@@ -148,5 +154,7 @@ class FixDoor:
         """The newest Logon wins, so nobody waits for a dead connection to time out."""
         older = self._logged_on.get((logon.sender, logon.target))
         self._logged_on[logon.sender, logon.target] = connection
-        if older is not None:
+        if older is None:
+            self._figures.connections[logon.purpose] += 1
+        else:
             older.cut("the session has logged on again")

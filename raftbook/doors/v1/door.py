@@ -23,6 +23,7 @@ from raftbook.doors.v1.http.accounts import AccountHandlers
 from raftbook.doors.v1.http.cluster import ClusterHandlers
 from raftbook.doors.v1.http.commands import command_routes
 from raftbook.doors.v1.http.endpoint import EndpointRoute, routes_of
+from raftbook.doors.v1.http.fix_sessions import FixSessionHandlers
 from raftbook.doors.v1.http.history import HistoryHandlers
 from raftbook.doors.v1.http.market import MarketHandlers
 from raftbook.doors.v1.http.metrics import MetricsHandlers, feed_metrics, stream_connections
@@ -54,7 +55,10 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
         lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
     )
     readers = [kind(desk) for kind in (OrderReadHandlers, MarketHandlers, AccountHandlers, HistoryHandlers)]
-    endpoints = [*command_routes(desk), *routes_of(*readers, ClusterHandlers(desk, service), metrics)]
+    endpoints = [
+        *command_routes(desk),
+        *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), metrics),
+    ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]
     return door_with(routes, partial(with_node_headers, service))

@@ -89,6 +89,24 @@ class Outbox:
             return self.lost_below
         return number + self.first - report if report < self.first else self.lost_below
 
+    # What an operator reads.
+
+    @property
+    def waiting_count(self) -> int:
+        """How many of the kept reports have no outgoing number yet."""
+        return 0 if self.sends_reports else self.end - max(self.mark_report, self.first)
+
+    @property
+    def resendable_count(self) -> int:
+        """How many of the kept reports have an outgoing number."""
+        oldest = self.spans[0][1] if self.spans else self.mark_report
+        return self.end - max(oldest, self.first) - self.waiting_count
+
+    @property
+    def has_lost_waiting(self) -> bool:
+        """Whether a report was dropped before it had a number."""
+        return not self.sends_reports and self.mark_report < self.first
+
     # What changes it.
 
     def allows(self, next_outgoing: int) -> bool:

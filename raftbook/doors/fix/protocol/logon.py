@@ -17,7 +17,7 @@ from raftbook.doors.fix.protocol.codec import (
     Message,
     time_text,
 )
-from raftbook.vocabulary.types import IDENTIFIER_PATTERN, Role
+from raftbook.vocabulary.types import DROP_COPY_SUFFIX, IDENTIFIER_PATTERN, Role
 
 MAX_HEARTBEAT_S: Final = 3_600
 MAX_CLOCK_DIFFERENCE_S: Final = 120
@@ -27,7 +27,7 @@ class Purpose(Enum):
     """The value is what TargetCompID has after the cluster's `comp_id`."""
 
     TRADING = ""
-    DROP_COPY = "-DC"
+    DROP_COPY = DROP_COPY_SUFFIX
     MARKET_DATA = "-MD"
 
     @property

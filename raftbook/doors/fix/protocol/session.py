@@ -100,6 +100,7 @@ class Session:
         self.end_reason = ""
         self.has_logged_out = False
         """Whether it has written a Logout."""
+        self.has_refused_logon = False
         self.notes: list[str] = []
         """What the operator should know about the client. The owner empties the list."""
         self.backlog_bytes = 0
@@ -240,6 +241,7 @@ class Session:
         self._state, self.end_reason = _State.LEAVING, reason
 
     def _refuse(self, reason: str, logout_number: int | None) -> None:
+        self.has_refused_logon = True
         if self._service is None:
             if logout_number is None:
                 self.close(reason)

@@ -8,7 +8,7 @@ from msgspec import UNSET, Struct, UnsetType
 
 from raftbook.json_format.answers import Candle, DecimalText, Digest, Level, Report, StatusWord, struct_of
 from raftbook.node.status import NodeStatus, PeerStatus
-from raftbook.vocabulary.fields import Count, Index, Symbol, Time, without_none
+from raftbook.vocabulary.fields import Account, Count, Index, Symbol, Time, without_none
 
 
 class IndexedDigest(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -65,6 +65,40 @@ else:
     )
 
 
+class FixSession(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A FIX session. `sender` and `target` are the CompIDs that its client sends. `node` has its connection, if any.
+
+    `next_incoming` and `next_outgoing` are the next MsgSeqNum from and to the client. They are those of the log, so
+    they lack the latest heartbeats while it is connected.
+
+    It keeps `resendable_reports`, which were sent, and `waiting_reports`, which follow the next Logon. With
+    `has_lost_reports`, more have waited than it could keep, and the client must reset its numbers. At `forget_at`, the
+    cluster forgets a session that stays without connection and open orders.
+    """
+
+    sender: str
+    target: str
+    account: Account
+    session_type: Literal["trading", "drop_copy"]
+    node: str | None
+    cancel_on_disconnect: bool
+    next_incoming: Count
+    next_outgoing: Count
+    open_orders: Index
+    resendable_reports: Index
+    waiting_reports: Index
+    has_lost_reports: bool
+    forget_at: Time | None
+
+
+class FixSummary(Struct, kw_only=True, forbid_unknown_fields=True):
+    """How many trading and drop copy sessions the cluster has, and how many are `connected` to each node."""
+
+    count: Index
+    connected: dict[str, int]
+    with_lost_reports: Index
+
+
 class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     """The cluster as one node sees it.
 
@@ -76,6 +110,8 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `kept_out` lists the nodes that this one has just refused, each with the reason. Such a node belongs to another
     cluster of this name, or runs twice.
+
+    `fix_sessions` is there if FIX is enabled, or if there are sessions.
     """
 
     name: str
@@ -86,6 +122,7 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     voters: list[str] | UnsetType = UNSET
     next_vote: str | UnsetType = UNSET
     kept_out: dict[str, str] | UnsetType = UNSET
+    fix_sessions: FixSummary | UnsetType = UNSET
     nodes: list[Peer]
 
 

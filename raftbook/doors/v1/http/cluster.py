@@ -12,6 +12,7 @@ from raftbook.desk.service import Node
 from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import answers, problem_codes
 from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
+from raftbook.doors.v1.http.fix_sessions import summary_of
 from raftbook.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter, settle_read
 from raftbook.errors import CertificateError, ProblemError
 from raftbook.json_format import answers as documents
@@ -63,6 +64,7 @@ class ClusterHandlers(Handlers):
             }
             for peer in peers
         ]
+        sessions = self._service.state.exchange.sessions
         document = {
             "name": self._service.config.cluster.name,
             "id": self._service.cluster_id,
@@ -72,6 +74,7 @@ class ClusterHandlers(Handlers):
             "voters": self._service.voters,
             **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
             "kept_out": dict(self._service.foreign_nodes),
+            **({"fix_sessions": summary_of(sessions)} if sessions.by_id or self._service.config.fix.enabled else {}),
             "nodes": nodes,
         }
         return Answer(document, log_index)

@@ -105,7 +105,7 @@ class EndpointRoute(Route):
             await _let_in(request, declared)
             media_type = accepted_media_type(request, declared.media_types)
             if declared.method == "GET":
-                await _check_no_body(request)
+                await check_no_body(request)
             result = await handler(request, Query(request, known))
             if isinstance(result, Response):
                 return result
@@ -140,13 +140,14 @@ async def _let_in(request: Request, declared: Endpoint) -> None:
     keep_caller(request.scope, caller)
 
 
-async def _check_no_body(request: Request) -> None:
-    """A filter in the body of a read would be ignored, so such a request is refused."""
+async def check_no_body(request: Request) -> None:
+    """Fields in the body would be ignored, so such a request is refused."""
     if has_body(request.scope):
         with suppress(ProblemError):  # It is too long to be empty.
             if await has_no_fields(request, _LONGEST_EMPTY_BODY):
                 return
-        malformed("body", "a GET request takes no body; put its parameters into the query of the URL")
+        which = "a GET" if request.method == "GET" else "this"
+        malformed("body", f"{which} request takes no body; put its parameters into the query of the URL")
 
 
 async def _response(request: Request, answer: Answer, media_type: str) -> Response:

@@ -75,6 +75,13 @@ UNKNOWN_ORDER: Final[Codes] = {404: ("unknown_order",)}
 NOT_HELD: Final[Codes] = {404: ("not_held",)}
 HMAC_SECRET: Final[Codes] = {409: ("no_hmac_secret",)}
 CERTIFYING: Final[Codes] = {400: ("certificate_invalid",), 404: ("unknown_node",), 409: ("no_ca_key",)}
+SESSION_CONTROL: Final[Codes] = {
+    404: ("unknown_session",),
+    409: ("submission_expired", "unknown_session"),
+    503: ("draining", "outcome_unknown"),
+}
+NOT_CONNECTED: Final[Codes] = {409: ("not_connected",)}
+REPORTS_AT_RISK: Final[Codes] = {409: ("reports_at_risk",)}
 
 
 def merged(*tables: Codes) -> Codes:

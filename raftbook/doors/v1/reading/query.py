@@ -26,6 +26,7 @@ from raftbook.vocabulary.types import (
 )
 
 ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,96}", re.ASCII)
+SENDER_PATTERN: Final = re.compile(f"{IDENTIFIER_PATTERN.pattern}(?:@{IDENTIFIER_PATTERN.pattern})?", re.ASCII)
 MAX_WAIT_S: Final = 60.0
 READ_WAIT_S: Final = 5.0
 
@@ -178,6 +179,8 @@ PATH_PARAMETERS: Final[Mapping[str, Parameter]] = {
             "1f0c8a52b7d94e36",
             "The id of the key: the part after the role, as in `rb_read_<key_id>_…`.",
         ),
+        _text_parameter("sender", SENDER_PATTERN, "alice", "The client's SenderCompID, such as alice or alice@desk2."),
+        _text_parameter("target", IDENTIFIER_PATTERN, "RAFTBOOK", "The client's TargetCompID, such as RAFTBOOK."),
         _text_parameter("node_id", NODE_ID_PATTERN, "n4", "The id of the node."),
         integer_parameter("sequence", "The `origin_sequence` from the report of the submission.", minimum=1),
     )

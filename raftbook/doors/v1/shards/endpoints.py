@@ -22,13 +22,21 @@ from raftbook.doors.v1.http.accounts import AccountHandlers
 from raftbook.doors.v1.http.cluster import ClusterHandlers
 from raftbook.doors.v1.http.commands import COMMAND_ENDPOINTS
 from raftbook.doors.v1.http.endpoint import MANY, Answer, Endpoint, EndpointRoute, Handler, declarations_of, routes_of
+from raftbook.doors.v1.http.fix_sessions import FixSessionHandlers
 from raftbook.doors.v1.http.history import HEADERS, HistoryHandlers
 from raftbook.doors.v1.http.market import MarketHandlers
 from raftbook.doors.v1.http.order_reads import NEXT_HEADER, OrderReadHandlers, is_about_ended
 from raftbook.doors.v1.http.reports import answer_to_unaccepted
 from raftbook.doors.v1.reading.body import read_array, read_fields
 from raftbook.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name
-from raftbook.errors import InvalidCommandError, NotHeldError, ProblemError, RaftbookError, WrongSymbolError
+from raftbook.errors import (
+    InvalidCommandError,
+    NotEnabledError,
+    NotHeldError,
+    ProblemError,
+    RaftbookError,
+    WrongSymbolError,
+)
 from raftbook.json_format import Json, fields_from_json, value_of_field
 from raftbook.server.formats.problems import STALE_HEADER, malformed
 from raftbook.sharding.shard_map import NAMING_AN_ORDER, OF_EVERY_SHARD, OF_ONE_CLUSTER, OrderName, qualified
@@ -70,6 +78,7 @@ class ShardHandlers:
             (self._order, (SYMBOL, _SHARD), (orders.get_order,)),
             (self._submission, (), (orders.submission,)),
             (self._alive, (), (ClusterHandlers.alive,)),
+            (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
         ]
         for handler, query, originals in reads:
             for original in originals:
@@ -254,6 +263,9 @@ class ShardHandlers:
         quorum = all(cluster and cluster["quorum"] and cluster["leader"] for cluster in clusters)
         document = {"name": self._map.name, "leader": None, "quorum": quorum, "nodes": [], "shards": shards}
         return Answer(document, None)
+
+    async def _no_fix(self, _: Request, __: Query) -> Answer:
+        raise NotEnabledError("a gateway has no FIX sessions, since each shard has its own; ask a node of the shard")
 
     async def _alive(self, _: Request, __: Query) -> Answer:
         return Answer({"status": "alive"}, None)

@@ -54,6 +54,7 @@ NEEDED = {
     "GET /v1/candles/{symbol}": Role.READ,
     "GET /v1/cluster": Role.READ,
     "GET /v1/fills": Role.READ,
+    "GET /v1/fix/sessions": Role.READ,
     "GET /v1/history": Role.READ,
     "GET /v1/instruments": Role.READ,
     "GET /v1/ledger": Role.READ,
@@ -76,6 +77,7 @@ NEEDED = {
     "POST /v1/order-lists": Role.TRADE,
     "POST /v1/orders": Role.TRADE,
     "DELETE /v1/cluster/nodes/{node_id}": Role.ADMIN,
+    "DELETE /v1/fix/sessions/{sender}/{target}": Role.ADMIN,
     "DELETE /v1/keys/{key_id}": Role.ADMIN,
     "GET /v1/cluster/invitation": Role.ADMIN,
     "GET /v1/cluster/nodes/{node_id}/certificate": Role.ADMIN,
@@ -89,6 +91,8 @@ NEEDED = {
     "POST /v1/cluster/nodes": Role.ADMIN,
     "POST /v1/cluster/nodes/{node_id}/promote": Role.ADMIN,
     "POST /v1/deposits": Role.ADMIN,
+    "POST /v1/fix/sessions/{sender}/{target}/end": Role.ADMIN,
+    "POST /v1/fix/sessions/{sender}/{target}/reset": Role.ADMIN,
     "POST /v1/instruments": Role.ADMIN,
     "POST /v1/instruments/{symbol}/fees": Role.ADMIN,
     "POST /v1/instruments/{symbol}/uncross": Role.ADMIN,
@@ -107,6 +111,8 @@ IN_PATHS = {
     "sequence": "1",
     "key_id": "nosuch01",
     "node_id": "n4",
+    "sender": "alice",
+    "target": "RAFTBOOK",
     "name:path": "nothing",
 }
 
