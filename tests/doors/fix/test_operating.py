@@ -19,7 +19,7 @@ from raftbook.vocabulary.commands import SessionLogon
 from raftbook.vocabulary.types import MOST_SESSIONS, SessionType, Side
 from tests.doors.fix.test_trading import BUY, check, expect, log_on
 from tests.support.fix_venue import Venue
-from tests.support.keyed_venue import ALICES_READER, config_with_keys, venue_of
+from tests.support.keyed_venue import ADMIN, ALICES_READER, config_with_keys, venue_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 
@@ -107,6 +107,11 @@ async def test_a_key_sees_the_sessions_of_its_accounts():
     async with venue.client(ALICES_READER) as http:
         assert [one["sender"] for one in (await http.get("/v1/fix/sessions")).json()] == ["alice"]
         assert (await http.get("/v1/fix/sessions?account=bob")).status_code == 403
+    async with venue.client(ADMIN) as http:  # This client checks each answer against OpenAPI.
+        path = "/v1/fix/sessions/bob/RAFTBOOK"
+        answers = [await http.post(path + action) for action in ("/reset", "/end", "/end", "/reset")]
+        answers += [await http.get("/v1/cluster"), await http.delete(path), await http.delete(path)]
+        assert [answer.status_code for answer in answers] == [409, 200, 409, 200, 200, 200, 404]
 
 
 def test_an_exchange_in_memory_has_none():
@@ -135,6 +140,7 @@ async def test_the_command_line(count):
         for words, exit_code, told in (
             ("fix end alcie RAFTBOOK", 1, "did you mean alice RAFTBOOK?"),
             ("fix end alice RAFTBOOK-DC", 1, "did you mean alice RAFTBOOK?"),
+            (f"fix end desk{count - 1}x RAFTBOOK", 1, f"did you mean desk{count - 1} RAFTBOOK"),
             ("fix end 123 RAFTBOOK", 1, "`raftbook fix sessions` lists"),
             ("fix end a/b RAFTBOOK", 2, "SENDER must be"),
             ("fix reset alice RAFTBOOK", 1, "add --accept-report-loss"),

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import takewhile
+from operator import eq
 from typing import Final
 
 from starlette.requests import Request
@@ -100,7 +102,8 @@ class FixSessionHandlers(Handlers):
         sessions = {self._names(one): one for one in self._reads.state.exchange.sessions.by_id.values()}
         if (sender, target) in sessions:
             return sessions[sender, target]
-        senders = dict.fromkeys(known for known, _ in sessions)
+        # `nearest` compares only the first of many names.
+        senders = sorted(dict(sessions.keys()), key=lambda known: -_common_start(known, sender))
         meant = [sender] if sender in senders else nearest(sender, senders)
         others = sorted((names for names in sessions if names[0] in meant), key=lambda names: meant.index(names[0]))
         near = [" ".join(names) for names in [one for one in others if one[1] == target] or others][:3]
@@ -143,6 +146,11 @@ def summary_of(sessions: Sessions) -> Json:
         "connected": dict(sorted(connected.items())),
         "with_lost_reports": sum(session.outbox.has_lost_waiting for session in found),
     }
+
+
+def _common_start(one: str, other: str) -> int:
+    """How many of their first characters are the same."""
+    return sum(takewhile(bool, map(eq, one, other)))
 
 
 def _node_of(session: Session) -> str | None:
