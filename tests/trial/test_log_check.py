@@ -15,10 +15,19 @@ from raftbook.state_machine import StateMachine
 from raftbook.trial import ledger
 from raftbook.trial.ledger import Answer, Attempt, Ledger, Record
 from raftbook.trial.local_cluster import ACME
-from raftbook.trial.log_check import _Copy, _may_outlive, check_logs
+from raftbook.trial.log_check import _Copy, _may_outlive, check_logs, reports_of
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.commands import CancelOrder, NewOrder, Tick
-from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, Number, OrderType, Side, TimeInForce
+from raftbook.vocabulary.command_bytes import encode_logged
+from raftbook.vocabulary.commands import CancelOrder, NewOrder, RaiseLevel, SessionLogon, SessionRequest, Tick
+from raftbook.vocabulary.types import (
+    CLOSED_ORDERS_KEPT,
+    SESSIONS_LEVEL,
+    Number,
+    OrderType,
+    SessionType,
+    Side,
+    TimeInForce,
+)
 
 NEVER = 2**62
 NEW, CANCEL = 0, 3
@@ -47,12 +56,16 @@ class Run:
             self.send(record)
 
     def execute(self, command, node_id="n1", not_after=NEVER):
+        execution = self.apply(command._replace(not_after=not_after), node_id)
+        return report_to_json(execution.origin, execution.sequence, execution, self.state.exchange.instruments)
+
+    def apply(self, command, node_id="n1"):
         index, origin = len(self.entries) + 1, f"{node_id}.1"
         sequence = self.state.exchange.watermarks.get(origin, 0) + 1
-        raw = encode_entry(index, [RawRun(origin, sequence, (encode_command(command._replace(not_after=not_after)),))])
+        raw = encode_entry(index, [RawRun(origin, sequence, (encode_logged(command),))])
         self.entries.append(LogEntry(index, 1, REGULAR_COMMAND + raw))
         (execution,) = self.state.apply(index, raw)
-        return report_to_json(origin, sequence, execution, self.state.exchange.instruments)
+        return execution
 
     def send(self, record, **options):
         self.ledger.reported(self.ledger.attempt(record, "n1"), self.execute(record.command, **options))
@@ -130,11 +143,27 @@ def test_a_field_that_earlier_releases_do_not_tell_is_ignored_only_on_request(ru
         (Answer(True, 7, "0"), False),
         (Answer(True, 1, "1"), False),
         (Answer(False, None, None), False),
+        (Answer(True, 1, None, log_index=2), True),
+        (Answer(True, 1, None, log_index=3), False),
     ],
 )
 def test_an_answer_of_a_door_that_tells_no_place_in_the_log(run, answer, is_true):
     run.attempt().answer = answer
     assert ("answers differ from the log" not in run.problems()) == is_true
+
+
+@pytest.mark.parametrize(
+    ("places", "is_true"), [("012", True), ("01", True), ("02", False), ("0112", False), ("0122", False), ("10", False)]
+)
+def test_a_fix_session_gets_its_reports_once_and_in_order(places, is_true):
+    run = Run(first=(ACME, RaiseLevel(SESSIONS_LEVEL)))
+    run.apply(SessionLogon("alice", None, SessionType.TRADING, 0, "n1.1", 1, True, False, None, NEVER))
+    for number in (2, 3, 4):
+        request = encode_command(order(f"a{number}"), NEVER)
+        run.apply(SessionRequest(1, 1, number, request, f"a{number}"))
+    reports = reports_of(run.state.exchange, "alice", SessionType.TRADING)
+    run.ledger.fix_reports["alice"] = [reports[int(place)] for place in places]
+    assert ("other reports than the log has" not in run.problems()) == is_true
 
 
 def test_a_refused_order_in_the_log(run):

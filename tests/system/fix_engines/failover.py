@@ -40,10 +40,16 @@ Report = frozenset[str]
 """Its fields, which QuickFIX gives in another order."""
 
 
+class Ended(NamedTuple):
+    log: ReplayedLog
+    traders: dict[str, _Trader]
+    copy: Program
+    kills: int
+
+
 class Result(NamedTuple):
     """`resent` reports came in a resend. `faults` counts each kind of fault."""
 
-    kills: int
     requests: int
     trades: int
     reports: int
@@ -62,9 +68,10 @@ def main(arguments: Sequence[str]) -> int:
     folder = Path(tempfile.mkdtemp(prefix="raftbook-fix-"))
     print(f"The nodes run in {folder}. It is kept if the run fails.", flush=True)
     with cluster_for(folder, TRADERS) as cluster:
-        result = run_until_ended(run(cluster, options.rounds, options.round_s, options.rate))
+        ended = run_until_ended(run(cluster, options.rounds, options.round_s, options.rate))
+    result = compare(ended)
     print(
-        f"{result.kills} kills, {result.requests:,} requests, {result.trades:,} trades, {result.reports:,} reports, "
+        f"{ended.kills} kills, {result.requests:,} requests, {result.trades:,} trades, {result.reports:,} reports, "
         f"{result.resent:,} of them in resends"
     )
     print(", ".join(f"{name} {number}" for name, number in result.faults.items()))
@@ -110,7 +117,7 @@ def _requests(account: str) -> Iterator[str]:
         yield draw.choices(kinds, (30, 10, 9, 1))[0]
 
 
-async def run(cluster: SystemCluster, rounds: int, round_s: float, rate: float) -> Result:
+async def run(cluster: SystemCluster, rounds: int, round_s: float, rate: float) -> Ended:
     """Stops the nodes at its end."""
     await serve_fix(cluster)
     async with AsyncExitStack() as stack:
@@ -128,7 +135,7 @@ async def run(cluster: SystemCluster, rounds: int, round_s: float, rate: float) 
         await asyncio.gather(*(engine.catch_up() for engine in engines))
         await asyncio.gather(*(engine.log_out() for engine in engines))
     _, (log, *_) = await stop_and_replay(cluster)
-    return _compare(log, traders, copy, kills)
+    return Ended(log, traders, copy, kills)
 
 
 async def _kill_nodes(cluster: SystemCluster, traders: Sequence[_Trader], rounds: int, round_s: float) -> int:
@@ -162,7 +169,8 @@ async def _kill_nodes(cluster: SystemCluster, traders: Sequence[_Trader], rounds
     return kills
 
 
-def _compare(log: ReplayedLog, traders: dict[str, _Trader], copy: Program, kills: int) -> Result:
+def compare(ended: Ended) -> Result:
+    log, traders, copy, _ = ended
     faults: Counter[str] = Counter()
     sessions = {(name, SessionType.TRADING): trader.engine for name, trader in traders.items()}
     reports = resent = 0
@@ -191,7 +199,7 @@ def _compare(log: ReplayedLog, traders: dict[str, _Trader], copy: Program, kills
     events = [event for one in own for event in one.execution.events]
     trades = [event.trade_id for event in events if isinstance(event, Trade)]
     faults["trades without exactly two fills"] = sum(fills[str(trade_id)] != 2 for trade_id in trades)
-    return Result(kills, sum(trader.sent for trader in traders.values()), len(trades), reports, resent, dict(faults))
+    return Result(sum(trader.sent for trader in traders.values()), len(trades), reports, resent, dict(faults))
 
 
 def _report_lines(engine: Program) -> list[str]:

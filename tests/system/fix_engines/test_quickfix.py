@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from tests.support.fix_text import has
 from tests.system.fix_engines import failover
 from tests.system.fix_engines.engines import order, quickfix, serve_fix, trade
 
@@ -83,7 +84,15 @@ async def test_quickfix_sends_every_request_and_accepts_every_answer(cluster):
 
 async def test_quickfix_gets_every_report_once_while_its_node_and_the_leader_are_killed(cluster):
     """`make fix-failover` does this for ten minutes."""
-    result = await failover.run(cluster, rounds=2, round_s=0.5, rate=10)
+    ended = await failover.run(cluster, rounds=2, round_s=0.5, rate=10)
+    result = failover.compare(ended)
     assert not any(result.faults.values()), result
-    assert result.kills >= 3
-    assert result.trades > 0
+    assert ended.kills >= 3
+
+    # The check finds each kind of fault.
+    lines = ended.traders["maker"].engine.lines
+    new, fill = (next(line for line in lines if has(line, f"got|150={kind}")) for kind in "0F")
+    lines.remove(new)
+    lines.remove(fill)
+    lines += [new, new, new.replace("|150=0|", "|150=C|"), "sent|35=3"]
+    assert all(failover.compare(ended).faults.values())
