@@ -6,5 +6,5 @@
 | cluster, stock_node | orders through three nodes, etcd and the original PySyncObj |
 | engine, attacks, large_books | the matching engine alone |
 | recovery, feed, shards, neighbours | failures and restarts, subscribers, several clusters, large requests |
-| binance, client, history | the API for Binance's clients, the Python client, the history of a node |
+| binance, fix, client, history | the API for Binance's clients, FIX, the Python client, the history of a node |
 """

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook_bench.kit.load import Load, Result, accounts_of, run_load
-from raftbook_bench.kit.measurement import Bench, Measurement, percentiles
+from raftbook_bench.kit.load import Load, Result, accounts_of, costs_of, run_load
+from raftbook_bench.kit.measurement import Bench, Measurement
 from raftbook_bench.kit.processes import nodes_of, spot_market
 
 SYMBOL: Final = "COINUSD"
@@ -29,7 +29,7 @@ async def measure_binance(bench: Bench) -> list[Measurement]:
                 bench.announce(f"{api} {kind}, turn {turn + 1}")
                 load = LOADS[kind]._replace(is_binance=APIS[api])
                 found.append(await run_load(bench, load, [(nodes[0].address, SYMBOL)], nodes))
-    figures = {way: _figures(found) for way, found in results.items()}
+    figures = {way: costs_of(found) for way, found in results.items()}
     measured = []
     for (kind, api), of_way in figures.items():
         cost, cost_of_v1 = (one["leader_cpu_us_per_order"] for one in (of_way, figures[kind, "/v1"]))
@@ -42,16 +42,3 @@ async def measure_binance(bench: Bench) -> list[Measurement]:
         )
         measured.append(Measurement(f"{api} {kind}", how, of_way, kind=kind))
     return measured
-
-
-def _figures(results: list[Result]) -> dict[str, float]:
-    orders = sum(result.commands for result in results)
-    leader_s = sum(result.usage[0]["cpu_s"] for result in results)
-    all_s = sum(node["cpu_s"] for result in results for node in result.usage)
-    return {
-        "orders_per_s": round(orders / sum(result.elapsed_s for result in results)),
-        **percentiles([time_s for result in results for time_s in result.times_s]),
-        "refused_percent": round(100 * sum(result.refused for result in results) / orders, 1),
-        "leader_cpu_us_per_order": round(1e6 * leader_s / orders, 1),
-        "all_nodes_cpu_us_per_order": round(1e6 * all_s / orders, 1),
-    }

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftbook.trial.local_cluster import run_until_ended
+from raftbook_bench import fix
 from raftbook_bench.attacks import FLAT, GROWING, measure_attacks
 from raftbook_bench.binance import STEP_COUNT, measure_binance
 from raftbook_bench.client import measure_client
@@ -31,6 +32,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "shards": TURNS * len(WAYS),
         "neighbours": len(large_requests(0)),
         "binance": STEP_COUNT,
+        "fix": fix.TURNS * len(fix.LOADS),
         "client": 1,
         "history": -(-bench.trades // 1_000_000) + len(questions(0)),
     }
@@ -62,6 +64,7 @@ async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Se
         "shards": measure_shards,
         "neighbours": measure_neighbours,
         "binance": measure_binance,
+        "fix": fix.measure_fix,
         "client": measure_client,
         "history": measure_history,
     }

@@ -23,6 +23,7 @@ SUBJECTS: Final = [
     "shards",
     "neighbours",
     "binance",
+    "fix",
     "client",
     "history",
     "all",
@@ -75,7 +76,7 @@ def bench(
     ),
     output: options.Output = None,
 ) -> None:
-    """Measures this machine: engine, cluster, recovery, feed, shards, neighbours, binance, client and history.
+    """Measures this machine: engine, cluster, recovery, feed, shards, neighbours, binance, fix, client and history.
 
     Every figure comes with how it was measured.
     """

@@ -28,12 +28,14 @@ import msgspec
 from raftbook.binary_format import ERROR, INSTRUMENT, REJECTED, SUBPROTOCOL
 from raftbook.binary_format.requests import encode_request, messages_of
 from raftbook.client.arguments import as_document
+from raftbook.doors.fix.protocol.codec import SOH, framed, time_text, written
+from raftbook.doors.fix.protocol.orders import ORDER_TYPES, POST_ONLY, SIDES, TIMES_IN_FORCE
 from raftbook.engine import CancelOrder, Command, NewOrder, ReplaceOrder
 from raftbook.offline.node_folder import where_zeros_begin
 from raftbook.server.client_frames import frame_bytes
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
-from raftbook_bench.kit.measurement import SEED, Bench, BenchmarkFailedError, resting_orders
+from raftbook_bench.kit.measurement import SEED, Bench, BenchmarkFailedError, percentiles, resting_orders
 from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, history_cpu_seconds, in_process
 
 PREFIX: Final = b"00000000-0000-0000-0000-"
@@ -44,6 +46,8 @@ NOW: Final = b"0" * 13
 """In requests of Binance's clients: when they are sent, in ms."""
 BINANCE_REFUSALS: Final = (b"-2010", b"-2011")
 """The exchange has refused an order or a cancel."""
+_TRANSACT_TIME: Final = "YYYYMMDD-HH:MM:SS.sss"
+"""In FIX requests: when they are sent."""
 _TEXT, _BINARY = 0x81, 0x82
 """The first byte of a WebSocket frame."""
 METRICS: Final = re.compile(r"^raftbook_((?:log_sync_seconds|entry_submissions)_(?:count|sum)) (\S+)", re.MULTILINE)
@@ -53,10 +57,11 @@ class Load(NamedTuple):
     """`outstanding` requests of `batch` orders are open, or `rate` orders a second are due.
 
     Resting orders never trade. With `is_binance`, orders are sent as Binance's clients do. These have no replaces.
-    With `is_binary`, a WebSocket has binary order entry, and takes batches too.
+    With `is_binary`, a WebSocket has binary order entry, and takes batches too. Each connection has
+    `accounts_each` accounts.
     """
 
-    protocol: Literal["websocket", "http", "grpc"]
+    protocol: Literal["websocket", "http", "grpc", "fix"]
     connections: int = 1
     outstanding: int = 1
     batch: int = 1
@@ -65,6 +70,8 @@ class Load(NamedTuple):
     is_binance: bool = False
     has_replaces: bool = True
     is_binary: bool = False
+    accounts_each: int = 4
+    account_prefix: str = "bench"
 
 
 @dataclass
@@ -87,6 +94,20 @@ class Result:
 async def run_load(bench: Bench, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node] = ()) -> Result:
     """Sends orders from another process. Its connections take turns at the `targets`: addresses, each with a symbol."""
     return await in_process(Generator(load, targets, nodes).run, bench.seconds, bench.warm_up_s)
+
+
+def costs_of(results: Sequence[Result]) -> dict[str, float]:
+    """The figures of several turns of one load. The first node is the leader."""
+    orders = sum(result.commands for result in results)
+    leader_s = sum(result.usage[0]["cpu_s"] for result in results)
+    all_s = sum(node["cpu_s"] for result in results for node in result.usage)
+    return {
+        "orders_per_s": round(orders / sum(result.elapsed_s for result in results)),
+        **percentiles([time_s for result in results for time_s in result.times_s]),
+        "refused_percent": round(100 * sum(result.refused for result in results) / orders, 1),
+        "leader_cpu_us_per_order": round(1e6 * leader_s / orders, 1),
+        "all_nodes_cpu_us_per_order": round(1e6 * all_s / orders, 1),
+    }
 
 
 # ---------------------------------------------------------------- connections
@@ -236,6 +257,36 @@ class BinanceWebSocket(Connection):
         del self.rest[:end]
 
 
+class Fix(Connection):
+    """A trading session. Its answers have the order of the requests. Reports of fills stand between them."""
+
+    answer = re.compile(rb"\x01(?:35=([^8A])|41=[^\x01]*\x0117=[^\x01]*\x01150=.|150=([08I]))\x01")
+    """Any message but a Logon and an ExecutionReport; the report of a cancel or replace; that of a new order."""
+
+    def __init__(self, generator: Generator, requests: Iterator[tuple[int, bytes]], account: str) -> None:
+        super().__init__(generator, requests)
+        self._header = f"{SOH}49={account}{SOH}56=RAFTBOOK{SOH}34="
+        self._numbers = count(1)
+        self.greeting = self.joined([b"35=A\x0198=0\x01108=3600\x01"])
+
+    def joined(self, requests: list[bytes]) -> bytes:
+        now = time_text(time.time_ns())
+        texts = (request.decode().replace(_TRANSACT_TIME, now).partition(SOH) for request in requests)
+        return b"".join(
+            [framed(f"{kind}{self._header}{next(self._numbers)}{SOH}52={now}{SOH}{rest}") for kind, _, rest in texts]
+        )
+
+    def answers(self) -> Iterator[tuple[int, int | None]]:
+        end = self.rest.rfind(b"\x0110=")
+        if end < 0:
+            return
+        for other_kind, exec_type in self.answer.findall(self.rest, 0, end + 1):
+            if other_kind not in (b"", b"9") or exec_type == b"I":
+                raise BenchmarkFailedError(f"a node answered {bytes(self.rest[:600])!r}")
+            yield next(iter(self.sent_at)), other_kind == b"9" or exec_type == b"8"
+        del self.rest[:end]
+
+
 class Http(Connection):
     """One open request."""
 
@@ -347,10 +398,27 @@ def _binance_request(load: Load, number: int, symbol: str, command: NewOrder | C
     return f"{head}x-mbx-apikey: {command.account}\r\n\r\n".encode()
 
 
+def _fix_request(number: int, symbol: str, command: NewOrder | CancelOrder | ReplaceOrder) -> bytes:
+    """Without its header. A cancel or replace names its order by the first ClOrdID."""
+    document = as_document(command)
+    fields = {"38": document.get("quantity"), "44": document.get("price"), "55": symbol, "60": _TRANSACT_TIME}
+    if isinstance(command, NewOrder):
+        words = ("54", SIDES, command.side), ("40", ORDER_TYPES, command.order_type)
+        for tag, meanings, meant in (*words, ("59", TIMES_IN_FORCE, command.time_in_force)):
+            fields[tag] = next(value for value, meaning in meanings.items() if meaning is meant)
+        fields = {"35": "D", "11": command.client_order_id, **fields, "18": POST_ONLY if command.post_only else None}
+    else:
+        kind, name = "F" if isinstance(command, CancelOrder) else "G", f"{PREFIX.decode()}c{number:011}"
+        fields = {"35": kind, "11": name, "41": command.client_order_id, **fields}
+    return written(fields.items()).encode()
+
+
 def _requests(load: Load, commands: Sequence[Command], symbol: str = "") -> Iterator[tuple[int, bytes]]:
-    """Endless. Requests of Binance's clients name the symbol of an order that they cancel."""
+    """Endless. Requests of Binance's clients and of FIX name the symbol of an order that they cancel."""
     if load.is_binance:
         requests = [_binance_request(load, at, symbol, cast("Any", one)) for at, one in enumerate(commands)]
+    elif load.protocol == "fix":
+        requests = [_fix_request(at, symbol, cast("Any", one)) for at, one in enumerate(commands)]
     elif load.is_binary:
         requests = [encode_request(at, None, encode_command(one)) for at, one in enumerate(commands)]
         if load.batch > 1:
@@ -388,7 +456,7 @@ def _puts(commands: Sequence[Command]) -> Iterator[tuple[int, bytes]]:
 
 
 def accounts_of(load: Load) -> list[str]:
-    return [f"bench-{number:03}" for number in range(4 * load.connections)]
+    return [f"{load.account_prefix}-{number:03}" for number in range(load.accounts_each * load.connections)]
 
 
 class Generator:
@@ -446,11 +514,15 @@ class Generator:
             address, symbol = self._targets[number % len(self._targets)]
             requests = _puts(commands) if load.protocol == "grpc" else _requests(load, commands, symbol)
             websocket = BinanceWebSocket if load.is_binance else BinaryWebSocket if load.is_binary else WebSocket
-            connection = {"websocket": websocket, "http": Http, "grpc": Grpc}[load.protocol](self, requests)
+            connection = (
+                Fix(self, requests, accounts_of(load)[number])
+                if load.protocol == "fix"
+                else {"websocket": websocket, "http": Http, "grpc": Grpc}[load.protocol](self, requests)
+            )
             host, _, port = address.rpartition(":")
             await asyncio.get_running_loop().create_connection(lambda one=connection: one, host, int(port))  # type: ignore[misc]
             self._connections.append(connection)
-        while load.protocol == "websocket" and not all(one.rest for one in self._connections):
+        while load.protocol in ("websocket", "fix") and not all(one.rest for one in self._connections):
             await self._pass(0.01)
 
     async def _send(self) -> None:

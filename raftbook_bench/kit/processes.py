@@ -18,9 +18,9 @@ import uvloop
 
 from raftbook.child_processes import spawning, with_import_path
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import BinanceConfig, LimitsConfig
+from raftbook.config.cluster import BinanceConfig, FixConfig, LimitsConfig
 from raftbook.engine import Command
-from raftbook.trial.local_cluster import ACME, LocalCluster
+from raftbook.trial.local_cluster import ACME, LocalCluster, free_ports
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
 
@@ -97,6 +97,16 @@ def spot_market(folder: Path, symbol: str, accounts: Sequence[str]) -> AbstractA
     return _running(cluster)
 
 
+def fix_market(folder: Path, *symbols: str) -> AbstractAsyncContextManager[LocalCluster]:
+    """As `three_nodes`. FIX clients can trade there."""
+    cluster = LocalCluster(folder, name="bench", instruments=[ACME._replace(symbol=symbol) for symbol in symbols])
+    nodes, replace = cluster.config.nodes, msgspec.structs.replace
+    ports = free_ports(len(nodes), besides={address.port for node in nodes for address in (node.peer, node.api)})
+    nodes = tuple(replace(node, fix_address=f"127.0.0.1:{port}") for node, port in zip(nodes, ports, strict=True))
+    cluster.config = replace(cluster.config, nodes=nodes, fix=FixConfig(enabled=True))
+    return _running(cluster)
+
+
 @contextlib.asynccontextmanager
 async def _running(cluster: LocalCluster) -> AsyncIterator[LocalCluster]:
     with cluster:
@@ -112,14 +122,15 @@ class Node(NamedTuple):
     process_id: int
     address: str = ""
     log_folder: Path | None = None
+    fix_address: str = ""
 
 
 async def nodes_of(cluster: LocalCluster) -> list[Node]:
     """All nodes, the leader first."""
     leader = await leader_of(cluster)
     return [
-        Node(cluster.process_id(node_id), cluster.config.node(node_id).api_address, cluster.data_folder(node_id))
-        for node_id in sorted(cluster.node_ids, key=lambda node_id: node_id != leader)
+        Node(cluster.process_id(node.id), node.api_address, cluster.data_folder(node.id), node.fix_address or "")
+        for node in map(cluster.config.node, sorted(cluster.node_ids, key=lambda node_id: node_id != leader))
     ]
 
 

@@ -29,7 +29,7 @@ from raftbook.errors import BusyError
 from raftbook.json_format import dumps, report_to_json
 from raftbook.server.formats.problems import problem_json
 from raftbook.simulation.workload import OrderFlow
-from raftbook_bench import binance, client, cluster, engine, feed, history, neighbours, recovery, shards
+from raftbook_bench import binance, client, cluster, engine, feed, fix, history, neighbours, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
 from raftbook_bench.kit import processes
@@ -234,6 +234,15 @@ async def test_the_same_orders_over_v1_and_over_binances_api(bench, monkeypatch)
         assert (figures["leader_cpu_to_v1"] == 1) == name.startswith("/v1")
 
 
+async def test_the_same_orders_as_json_and_over_fix(bench, monkeypatch):
+    monkeypatch.setattr(fix, "TURNS", 1)
+    measured = figures_of(await fix.measure_fix(bench))
+    assert list(measured) == list(fix.LOADS)
+    for figures in measured.values():
+        assert figures["leader_cpu_to_v1"] > 0
+        assert 0 < figures["refused_percent"] < 50, "some cancels come too late, in both ways"
+
+
 async def test_in_an_open_loop_a_standstill_is_charged_to_all_orders_that_were_due(monkeypatch):
     stall_s, rate = 0.3, 500
     received = []
@@ -375,7 +384,7 @@ def test_a_run_that_is_ended_ends_its_nodes(tmp_path):
         (["cluster", "--doubling"], "use it with engine"),
         (["engine", "--subscribers", "5"], "use it with feed or all"),
         (["engine", "--seconds", "0"], "expected a number of seconds above zero"),
-        (["moon"], "expected engine, cluster, recovery, feed, shards, neighbours, binance, client, history or all"),
+        (["moon"], "expected engine, cluster, recovery, feed, shards, neighbours, binance, fix, client, history or"),
         (["cluster", "--scenario", "moon"], "--scenario moon matches none of: one at a time over HTTP at the leader; "),
         (["cluster", "--against", "stock", "--rate", "500"], "--against stock cannot measure 500 orders/s"),
         (["cluster", "--plot", "picture"], "must end in .png or .svg"),
