@@ -77,6 +77,13 @@ COMPILED: Final = (
     "raftbook/doors/binance/ws_requests.py",
     # The same over FIX.
     "raftbook/doors/fix/protocol/codec.py",
+    "raftbook/doors/fix/protocol/kinds.py",
+    "raftbook/doors/fix/protocol/logged.py",
+    "raftbook/doors/fix/protocol/numbers.py",
+    "raftbook/doors/fix/protocol/orders.py",
+    "raftbook/doors/fix/protocol/reports.py",
+    "raftbook/doors/fix/protocol/session.py",
+    "raftbook/doors/fix/protocol/steps.py",
     "raftbook/doors/fix/protocol/tags.py",
     # What decides about each entry of the log. The simulator runs it compiled too.
     "raftbook/member/clocks.py",

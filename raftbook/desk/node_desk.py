@@ -32,7 +32,7 @@ from raftbook.feed import Channel, MarketChannel
 from raftbook.json_format import Admit, Conditions, admitted, command_from_fields
 from raftbook.json_format.decimals import Decimals, ExchangeDecimals
 from raftbook.security.hmac_secrets import read_master
-from raftbook.vocabulary.commands import CancelAll, Command, SessionCommand, SessionControl, SessionRequest
+from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionRequest, SessionStep
 from raftbook.vocabulary.events import OrderEvent, SessionRejection
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import NEWEST_LEVEL, Role, SessionAction
@@ -151,7 +151,7 @@ class NodeDesk(Desk):
         caller.check_role(Role.ADMIN)
         service = self._service
         command = SessionControl(session_id, action, service.log_time_now + _CONTROL_S * 10**9)
-        sequence = service.enter_for_session("", command, None)
+        sequence = service.enter_for_session("", [(command, None)])
         execution = None
         with contextlib.suppress(NotHeldError):
             execution = (await service.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S))[0].execution
@@ -217,23 +217,30 @@ class NodeVisit(Visit):
     def has_room(self, outstanding: int) -> bool:
         return outstanding < self._limits.max_outstanding_per_connection
 
-    def enter_for_session(self, account: str, step: SessionCommand, request: Command | None) -> int:
-        """Returns the sequence of `step`. `request` is the command of a SessionRequest, and was counted as a request.
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> range:
+        """Enters the steps up to a mass cancel, which enters alone. Returns their sequences.
+
+        Their requests have been counted, each as one.
 
         Raises:
-            BusyError, StorageFullError: call again later, with the same arguments.
-            ProblemError: the caller may not send the request.
+            BusyError, StorageFullError: call again later, with the same first step.
+            ProblemError: the caller may not send a request.
         """
-        if request is not None:
+        mass_cancels = [at for at, (_, request) in enumerate(steps) if type(request) is CancelAll]
+        steps = steps[: max(1, mass_cancels[0])] if mass_cancels else steps
+        requests = [request for _, request in steps if request is not None]
+        if requests:
             self.caller.check_current()
-            self.caller.check_command(request)
+        for command in requests:
+            self.caller.check_command(command)
+        step, request = steps[0]
         if isinstance(request, CancelAll) and isinstance(step, SessionRequest):
-            step = step._replace(canceled_before=self._canceled_before(request) or None)
-        sequence = self._service.enter_for_session(account, step, request)
-        if request is not None:
+            steps = [(step._replace(canceled_before=self._canceled_before(request) or None), request)]
+        first_sequence = self._service.enter_for_session(account, steps)
+        for command in requests:
             self._canceling = None
-            self.caller.count_orders(request)
-        return sequence
+            self.caller.count_orders(command)
+        return range(first_sequence, first_sequence + len(steps))
 
     def _canceled_before(self, command: CancelAll) -> int:
         if self._canceling is None:

@@ -73,7 +73,7 @@ from raftbook.replication.storage.storage_space import DEFAULT_MARGIN_BYTES, Sto
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.cbor import encode_item
-from raftbook.vocabulary.command_bytes import encode_logged, first_level
+from raftbook.vocabulary.command_bytes import encode_logged, encode_step, first_level
 from raftbook.vocabulary.commands import (
     OF_TRADERS,
     AddNode,
@@ -81,9 +81,7 @@ from raftbook.vocabulary.commands import (
     PromoteNode,
     RaiseLevel,
     RemoveNode,
-    SessionCommand,
-    SessionLogon,
-    SessionRequest,
+    SessionStep,
 )
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -331,14 +329,10 @@ class Member:
             encoded.append((account, encode_command(command, not_after)))
         return encoded
 
-    def encoded_for_session(self, step: SessionCommand, request: Command | None) -> bytes:
-        """As `encoded`. `request` becomes the command of a SessionRequest. It and a logon get a time limit."""
+    def encoded_for_session(self, account: str, steps: Sequence[SessionStep]) -> list[tuple[str, bytes]]:
+        """As `encoded`, for the commands of a FIX session."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
-        if isinstance(step, SessionLogon):
-            return encode_logged(step._replace(not_after=not_after))
-        if isinstance(step, SessionRequest) and request is not None:
-            return encode_logged(step._replace(command=encode_command(request, not_after)))
-        return encode_logged(step)
+        return [(account, encode_step(step, request, not_after)) for step, request in steps]
 
     def _check_enabled(self, command: Command) -> None:
         """Raises as `submit` does if the cluster cannot execute the command yet."""

@@ -23,7 +23,7 @@ from raftbook.node.publisher import Publisher
 from raftbook.node.status import NodeStatus, PeerStatus
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode, SessionCommand
+from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode, SessionStep
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -127,7 +127,7 @@ class MemoryService:
         self.execute(decoded, self.origin)
         return first_sequence
 
-    def enter_for_session(self, _account: str, _step: SessionCommand, _request: Command | None, /) -> int:
+    def enter_for_session(self, _account: str, _steps: Sequence[SessionStep], /) -> int:
         raise NotEnabledError("an exchange in memory has no FIX sessions; use the sandbox")
 
     def stop_waiting(self, first_sequence: int) -> None:

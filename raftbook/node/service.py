@@ -86,7 +86,7 @@ from raftbook.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.replication.storage.write_ahead_log import Batch
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
-from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionCommand, Tick
+from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.records import NodeRecord
 from raftbook.vocabulary.types import NEWEST_LEVEL
@@ -428,10 +428,10 @@ class NodeService:
         self._publisher.listen(self._member.origin, first_sequence, len(commands), reported)
         return first_sequence
 
-    def enter_for_session(self, account: str, step: SessionCommand, request: Command | None, /) -> int:
-        """Takes a command of a FIX session, and returns its sequence. The session reads the result from the state."""
-        encoded = self._member.encoded_for_session(step, request)
-        return self._take([] if request is None else [request], [(account, encoded)])
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
+        """Takes all commands or none, and returns the sequence of the first. The session reads results in the state."""
+        requests = [request for _, request in steps if request is not None]
+        return self._take(requests, self._member.encoded_for_session(account, steps))
 
     def stop_waiting(self, first_sequence: int) -> None:
         """Nobody waits any more for the reports of the `enter` that returned this sequence."""

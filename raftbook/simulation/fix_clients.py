@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from collections.abc import Sequence
 from itertools import count
 from typing import Final
 
@@ -20,7 +21,7 @@ from raftbook.errors import BusyError, StorageFullError
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.node import SimulatedNode
 from raftbook.simulation.world.replay import require
-from raftbook.vocabulary.commands import Command, SessionCommand
+from raftbook.vocabulary.commands import SessionStep
 from raftbook.vocabulary.types import SESSIONS_LEVEL, SessionType
 
 FIRST_SEED_WITH_FIX: Final = 2_301
@@ -32,7 +33,7 @@ _HEADER: Final = ("35", "49", "56", "34", "52", "43", "122")
 
 
 class _Socket:
-    """A connection with its end in a node's process, and the Log (doors/fix/protocol/steps.py) of that end."""
+    """A connection with its end in a node's process, and the Log (doors/fix/protocol/service.py) of that end."""
 
     def __init__(
         self, cluster: SimulatedCluster, node: SimulatedNode, ticket: int, meanings: dict[int, object]
@@ -56,11 +57,12 @@ class _Socket:
     def may_ask(self, _outstanding: int, /) -> bool:
         return True
 
-    def enter(self, account: str, step: SessionCommand, request: Command | None, /) -> int | None:
+    def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
         try:
-            return self._node.enter_for_session(account, step, request)
+            first_sequence = self._node.enter_for_session(account, steps)
         except (BusyError, StorageFullError):
-            return None
+            return range(0)
+        return range(first_sequence, first_sequence + len(steps))
 
     def _now(self) -> Now:
         return Now(self._node.clock(), self._cluster.scheduler.time_ns)
@@ -72,6 +74,8 @@ class _Socket:
         if self._logged is not None:
             self._logged.review(now)
         data = session.poll(now)
+        if self._logged is not None:
+            self._logged.flush()
         self._check_meanings(data)
         self.outbound += data
         if (logon := session.take_logon()) is not None:

@@ -73,7 +73,10 @@ def write_item(out: BytesWriter, value: object) -> None:
     elif isinstance(value, tuple):
         write_head(out, ARRAY, len(value))
         for item in value:
-            write_item(out, item)
+            if item is None:  # Most fields are not set, and a call is slow.
+                out.append(NULL)
+            else:
+                write_item(out, item)
     elif isinstance(value, list):
         write_item(out, tuple(value))
     else:
@@ -263,7 +266,11 @@ def decode_item(raw: bytes) -> object:
 
 
 def _read_item(reader: CborReader, depth: int) -> object:
-    kind = reader.kind()
+    first: i64 = reader.raw[reader.at]
+    if first == NULL:
+        reader.at += 1
+        return None
+    kind = first >> 5
     if kind == 0:
         return reader.head(UNSIGNED)
     if kind == 2:
@@ -281,5 +288,4 @@ def _read_item(reader: CborReader, depth: int) -> object:
         return reader.text_bytes().decode()
     if kind != 7:
         raise ValueError("no message has a negative number, a map or a tag")
-    value = reader.simple()
-    return None if value == NULL else value == TRUE
+    return reader.simple() == TRUE

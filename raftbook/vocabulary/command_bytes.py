@@ -6,6 +6,7 @@ commands of older releases are still valid. A form that is longer than needed is
 
 from __future__ import annotations
 
+from functools import cache
 from itertools import pairwise
 from typing import Any, Final, cast, final
 
@@ -28,6 +29,8 @@ from raftbook.vocabulary.commands import (
     NewList,
     NewOrder,
     SessionCommand,
+    SessionLogon,
+    SessionRequest,
     field_counts,
 )
 from raftbook.vocabulary.fields import Accounts, Amount, Encoded, Field, Flag, Orders, Text, Whole, Word, fields_of
@@ -156,6 +159,7 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
 _SESSION_CLASSES: Final[list[Any]] = [*SESSION_COMMANDS.values()]
 _SESSION_TYPES: Final = {kind: number for number, kind in enumerate(_SESSION_CLASSES, FIRST_SESSION_TYPE)}
 _SESSION_FIELDS: Final = [fields_of(kind) for kind in _SESSION_CLASSES]
+_REQUEST_AT: Final = 2 + SessionRequest._fields.index("command")
 _ONE_BYTE_FOLLOWS: Final = 0x18
 """The first byte of an integer from 24 to 255."""
 
@@ -165,6 +169,15 @@ def encode_logged(command: LoggedCommand) -> bytes:
     fields: Any = command
     number = _SESSION_TYPES.get(type(command))
     return encode_command(fields) if number is None else encode_item([COMMAND_VERSION, number, *fields])
+
+
+def encode_step(step: SessionCommand, request: Command | None, not_after: int) -> bytes:
+    """`request` becomes the command of a SessionRequest. It and a logon get the time limit."""
+    if request is None:
+        return encode_logged(step._replace(not_after=not_after) if isinstance(step, SessionLogon) else step)
+    fields: list[object] = [COMMAND_VERSION, _SESSION_TYPES[SessionRequest], *step]
+    fields[_REQUEST_AT] = encode_command(request, not_after)
+    return encode_item(fields)
 
 
 def is_of_session(raw: bytes, begin: i64, end: i64) -> bool:
@@ -192,13 +205,13 @@ def decode_of_session(raw: bytes) -> SessionCommand | Malformed:
     if len(values) != len(fields):
         return Malformed("wrong number of fields for this command type")
     try:
-        read = [
-            None if value is None and field.is_optional else _read(field, value, values, NEWEST_LEVEL)
-            for field, value in zip(fields, values, strict=False)
-        ]
+        for at, value in enumerate(values):
+            field = fields[at]
+            if value is not None or not field.is_optional:
+                values[at] = _read_value(field, value, values, NEWEST_LEVEL, field.is_optional)
     except _InvalidFieldError as error:
         return Malformed(str(error))
-    command: SessionCommand = _SESSION_CLASSES[place](*read)
+    command: SessionCommand = _SESSION_CLASSES[place](*values)
     return command
 
 
@@ -239,7 +252,7 @@ class _InvalidFieldError(Exception):
 
 
 def _read(field: Field, value: object, values: list[object], feature_level: int) -> object:
-    name, kind, is_optional = field.name, field.kind, field.is_optional
+    name, is_optional = field.name, field.is_optional
     if name == "order_id":
         # `values` begins with account, order_id and client_order_id.
         if (value is None) == (values[2] is None):
@@ -251,32 +264,37 @@ def _read(field: Field, value: object, values: list[object], feature_level: int)
         return NO_QUANTITY
     if value is None and is_optional:
         return None
-    if isinstance(kind, Text):
-        if feature_level == 1 and kind.at_level_1 is not None:
-            kind = kind.at_level_1
-        if type(value) is not str or kind.pattern.fullmatch(value) is None:
-            raise _InvalidFieldError(f"{name} must be {kind.allowed}")
-        return value
-    if isinstance(kind, Word):
-        return _read_word(name, kind, value)
-    if isinstance(kind, Amount):
-        return _read_number(name, kind.lowest, value)
+    return _read_value(field, value, values, feature_level, is_optional)
+
+
+def _read_value(field: Field, value: object, values: list[object], feature_level: int, is_optional: bool) -> object:
+    name, kind = field.name, field.kind
     if isinstance(kind, Whole):
         if type(value) is not int or not kind.lowest <= value <= kind.highest:
             highest = "2**63 - 1" if kind.highest == MAX_INTEGER else str(kind.highest)
             or_null = "null or " if is_optional else ""
             raise _InvalidFieldError(f"{name} must be {or_null}an integer from {kind.lowest} to {highest}")
         return value
+    if isinstance(kind, Text):
+        if feature_level == 1 and kind.at_level_1 is not None:
+            kind = kind.at_level_1
+        if type(value) is not str or kind.pattern.fullmatch(value) is None:
+            raise _InvalidFieldError(f"{name} must be {kind.allowed}")
+        return value
+    if isinstance(kind, Encoded):
+        if type(value) is not bytes:
+            raise _InvalidFieldError(f"{name} must be bytes")
+        return value
+    if isinstance(kind, Word):
+        return _read_word(name, kind, value)
+    if isinstance(kind, Amount):
+        return _read_number(name, kind.lowest, value)
     if isinstance(kind, Flag):
         if type(value) is not bool:
             raise _InvalidFieldError(f"{name} must be true or false")
         return value
     if isinstance(kind, Orders):
         return _read_orders(value, values, feature_level)
-    if isinstance(kind, Encoded):
-        if type(value) is not bytes:
-            raise _InvalidFieldError(f"{name} must be bytes")
-        return value
     assert isinstance(kind, Accounts)
     return _read_accounts(value)
 
@@ -316,9 +334,14 @@ def belongs_to_list(order: Any, symbol: object, account: object) -> bool:
     return bool(order.symbol == symbol and order.account == account and order.not_after is None)
 
 
+@cache
+def _members_of(enum: Any) -> dict[int, Any]:
+    return {int(member): member for member in enum}
+
+
 def _read_word(name: str, kind: Word, value: object) -> object:
-    enum = type(kind.members[0])
-    member = next((member for member in enum if type(value) is int and member == value), None)
+    enum: Any = type(kind.members[0])
+    member = _members_of(enum).get(value) if type(value) is int else None
     if member is None:
         raise _InvalidFieldError(f"{name} is none of the numbers that version 1 knows")
     if member not in kind.members:

@@ -619,6 +619,9 @@ NOT_OF_SESSION: Final = Malformed("only a trading session takes requests, and on
 
 LoggedCommand = Command | SessionCommand
 
+SessionStep = tuple[SessionCommand, Command | None]
+"""What a door gives to its node. The second becomes the `command` of a SessionRequest, when it has its time limit."""
+
 
 # --- Entries ---------------------------------------------------------------------------------------------------------
 

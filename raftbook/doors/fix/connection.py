@@ -28,6 +28,9 @@ class OpenService(Protocol):
     def review(self) -> float:
         """Called before each poll of the session, and when that has ended. Returns when to poll again."""
 
+    def flush(self) -> None:
+        """Called after each poll of the session."""
+
     async def close(self) -> None:
         """Called once, when the connection is gone."""
 
@@ -139,6 +142,8 @@ class FixConnection(ClientConnection):
         now = self.now()
         if data := session.poll(now, has_room=self.writable.is_set()):
             self.transport.write(data)
+        if service is not None:
+            service.flush()
         for note in session.notes:
             _log.warning("FIX client at fault", detail=note, **self._names())
         session.notes.clear()

@@ -104,6 +104,9 @@ class MarketData:
     def reject(self, reject: Reject, _next_incoming: int = 0, /) -> None:
         self._connection.send(reject.message())
 
+    def flush(self) -> None:
+        """It has answered each request at once."""
+
     async def close(self) -> None:
         await self._visit.close()
 

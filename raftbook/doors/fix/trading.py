@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from raftbook.desk.caller import Caller
 from raftbook.desk.desk import Client
 from raftbook.desk.feeds.outlet import Outlet
@@ -12,11 +14,11 @@ from raftbook.doors.fix.protocol.logged import LoggedSession
 from raftbook.doors.fix.protocol.logon import Logon
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError, ProblemError, StorageFullError
-from raftbook.vocabulary.commands import Command, SessionCommand
+from raftbook.vocabulary.commands import SessionStep
 
 
 class _DeskLog:
-    """A Log (protocol/steps.py)."""
+    """A Log (protocol/service.py)."""
 
     def __init__(self, desk: NodeDesk, visit: NodeVisit, connection: FixConnection) -> None:
         self.origin = desk.origin
@@ -31,14 +33,14 @@ class _DeskLog:
     def may_ask(self, outstanding: int, /) -> bool:
         return self._visit.has_room(outstanding) and count_request(self._visit.caller, self._connection)
 
-    def enter(self, account: str, step: SessionCommand, request: Command | None, /) -> int | None:
+    def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
         try:
-            return self._visit.enter_for_session(account, step, request)
+            return self._visit.enter_for_session(account, steps)
         except (BusyError, StorageFullError) as error:
             self._connection.wake_in(error.retry_after_s)
         except ProblemError as problem:
             self._connection.cut(problem.detail)  # A Logout would wait behind this request for ever.
-        return None
+        return range(0)
 
 
 class Trading:
@@ -60,6 +62,9 @@ class Trading:
     def review(self) -> float:
         self._logged.review(self._connection.now())
         return self._logged.due_at_s
+
+    def flush(self) -> None:
+        self._logged.flush()
 
     def hear_of_entries(self) -> None:
         if self._connection.session.is_closed:

@@ -55,9 +55,8 @@ class Outbox:
 
     def report(self, report_number: int) -> SessionReport | None:
         """None if it is no longer kept, or does not exist yet."""
-        if not self.first <= report_number < self.end:
-            return None
-        return decode_report(self.reports[report_number - self.first])
+        at = report_number - self.first
+        return decode_report(self.reports[at]) if 0 <= at < len(self.reports) else None
 
     def numbered_from(self, number: int) -> tuple[int, int] | None:
         """The first report whose outgoing number is `number` or higher, as (outgoing number, report number).

@@ -23,7 +23,7 @@ from raftbook.node.service import NodeService
 from raftbook.process.node import halt
 from raftbook.replication.network.transport import TcpPeerTransport
 from raftbook.sandbox.market.markets import Values, deposits_for
-from raftbook.vocabulary.commands import Command, Deposit, SessionCommand
+from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
@@ -95,9 +95,9 @@ class SandboxService(NodeService):
         self._open_accounts(commands)
         return super().enter(commands, reported)
 
-    def enter_for_session(self, account: str, step: SessionCommand, request: Command | None, /) -> int:
-        self._open_accounts([step])
-        return super().enter_for_session(account, step, request)
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
+        self._open_accounts([step for step, _ in steps])
+        return super().enter_for_session(account, steps)
 
     def _open_accounts(self, commands: Sequence[Submission | SessionCommand]) -> None:
         """The commands of one node are executed in their order, so the money is there first."""

@@ -27,7 +27,7 @@ from raftbook.simulation.world.process import (
 )
 from raftbook.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import decode_command, encode_command
-from raftbook.vocabulary.commands import Command, SessionCommand
+from raftbook.vocabulary.commands import Command, SessionStep
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL
 
 SILENT_FOR_S: Final = 2.0
@@ -222,9 +222,9 @@ class SimulatedNode(Machine):
         ]
         return self._taken(self.member.submit_encoded(encoded), sent)
 
-    def enter_for_session(self, account: str, step: SessionCommand, request: Command | None) -> int:
-        raw = self.member.encoded_for_session(step, request)
-        return self._taken(self.member.submit_encoded([(account, raw)]), [raw])
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> int:
+        encoded = self.member.encoded_for_session(account, steps)
+        return self._taken(self.member.submit_encoded(encoded), [raw for _, raw in encoded])
 
     def submit(self, raw_commands: Sequence[bytes]) -> tuple[str, int]:
         """Encoded commands straight into the intake; returns the first dot."""

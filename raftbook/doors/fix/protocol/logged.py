@@ -2,6 +2,7 @@
 
     logged.log_on(logon, now)       # for each Logon that the session gives
     logged.review(now)              # before each poll of the session, and when the session is closed
+    logged.flush()                  # after each poll
 
 Review again at `due_at_s`, and when it `has_news` after an entry. After the end, review until it `is_done`.
 """
@@ -17,21 +18,17 @@ from raftbook.doors.fix.protocol.logon import Logon, Purpose
 from raftbook.doors.fix.protocol.market import security_lists
 from raftbook.doors.fix.protocol.notes import note_of
 from raftbook.doors.fix.protocol.numbers import REPORTS_LOST, LogNumbers
-from raftbook.doors.fix.protocol.orders import CHANGE_KINDS, ORDER_KINDS, Refusal, Terms, request_of
-from raftbook.doors.fix.protocol.reports import refusal_of
-from raftbook.doors.fix.protocol.service import Reject
+from raftbook.doors.fix.protocol.orders import CHANGE_KINDS, ORDER_KINDS, OrderRequest, Refusal, request_of
+from raftbook.doors.fix.protocol.service import Log, Reject
 from raftbook.doors.fix.protocol.session import Now, Session, too_low
 from raftbook.doors.fix.protocol.status import mass_status, order_status, with_order
-from raftbook.doors.fix.protocol.steps import Log, Steps
+from raftbook.doors.fix.protocol.steps import Steps
 from raftbook.engine.sessions.session import Session as KeptSession
-from raftbook.vocabulary.command_bytes import decode_command, decode_logged, encode_command, encode_logged
-from raftbook.vocabulary.commands import Malformed, SessionLogoff, SessionLogon, SessionRefusal, SessionRequest
+from raftbook.vocabulary.commands import SessionLogoff, SessionLogon, SessionRefusal, SessionRequest
 from raftbook.vocabulary.types import (
-    MAX_INTEGER,
     MOST_SESSIONS,
     MOST_SESSIONS_OF_ACCOUNT,
     SESSIONS_LEVEL,
-    Reason,
     SessionType,
 )
 
@@ -49,7 +46,6 @@ _AT_ONCE: Final = frozenset(
     )
 )
 """All other messages wait for the reports before them, since an own message answers them."""
-_NO_TERMS: Final = Terms()
 
 
 class LoggedSession:
@@ -96,9 +92,8 @@ class LoggedSession:
         self.due_at_s = inf
         if session.is_closed and not self._is_ending:
             self._is_ending = True
-            if steps.is_waiting:  # The client sends them again if it still wants them.
+            if steps.drop_waiting():  # The client sends them again if it still wants them.
                 self._knows_incoming = False
-                steps.drop_waiting()
         steps.review()
         if self._seen is not None:
             if steps.outstanding:
@@ -115,6 +110,10 @@ class LoggedSession:
             self._ask(now, self._asks_until_s)
         elif self._numbers is not None and self._numbers.has_lost_reports:
             session.log_out(REPORTS_LOST)
+
+    def flush(self) -> None:
+        """Enters the requests of the last poll together."""
+        self._steps.flush()
 
     # Logon and logoff.
 
@@ -194,10 +193,12 @@ class LoggedSession:
         return self._accepted.next_report >= self._answers_end
 
     def take(self, message: Message, next_incoming: int, /) -> bool:
-        kept, exchange = self._accepted.kept, self._log.exchange
+        kept = self._accepted.kept
         if message.kind in ORDER_KINDS and not kept.is_drop_copy:
-            self._take_request(message, next_incoming)
-        elif message.kind == kinds.ORDER_STATUS_REQUEST:
+            self._take_request(message, kept, next_incoming)
+            return True
+        exchange = self._log.exchange
+        if message.kind == kinds.ORDER_STATUS_REQUEST:
             self._session.send(order_status(message, exchange, kept))
         elif message.kind == kinds.ORDER_MASS_STATUS_REQUEST:
             self._session.send(mass_status(message, exchange, kept))
@@ -217,19 +218,12 @@ class LoggedSession:
             self._steps.add(SessionRefusal(*numbers, note_of(refused)))
         self._accepted.mark(sends_reports=True)
 
-    def _take_request(self, message: Message, next_incoming: int) -> None:
-        kept = self._accepted.kept
+    def _take_request(self, message: Message, kept: KeptSession, next_incoming: int) -> None:
         request = request_of(message, kept.account, self._max_resent_age_s)
-        if isinstance(request, Refusal):
+        if not isinstance(request, OrderRequest):
             self.reject(request, next_incoming)
             return
-        command, name, terms = request
-        longest = encode_command(command, MAX_INTEGER)  # The node sets the time limit.
-        step = SessionRequest(kept.session_id, kept.connection, next_incoming, longest, name, *(terms or _NO_TERMS))
-        # The exchange would give no report for bytes that it cannot read.
-        for decoded in (decode_logged(encode_logged(step)), decode_command(longest)):
-            if isinstance(decoded, Malformed):
-                self.reject(refusal_of(command, name, Reason.MALFORMED, decoded.detail), next_incoming)
-                return
-        self._steps.add(step, command)
+        command, name = request.command, request.client_order_id
+        step = SessionRequest(kept.session_id, kept.connection, next_incoming, b"", name, *(request.terms or ()))
+        self._steps.add_request(step, command)
         self._accepted.mark(sends_reports=True)  # It travels in the entry of the request, and so adds no delay.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from raftbook.doors.fix.protocol.reports import message_of
-from raftbook.doors.fix.protocol.service import Numbered, ReportsLostError
+from raftbook.doors.fix.protocol.service import Log, Numbered, ReportsLostError
 from raftbook.doors.fix.protocol.session import Session
-from raftbook.doors.fix.protocol.steps import Log, Steps
+from raftbook.doors.fix.protocol.steps import Steps
 from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.vocabulary.commands import SessionMark
 from raftbook.vocabulary.types import MOST_OWN_MESSAGES
@@ -50,7 +50,8 @@ class LogNumbers:
         return self._take(sends_reports=False)
 
     def take_report(self) -> Numbered | None:
-        if self.next_report == self.kept.outbox.end or self.has_lost_reports:
+        outbox = self.kept.outbox
+        if not outbox.first <= self.next_report < outbox.end:
             return None
         number = self._take(sends_reports=True)
         if number is None:
@@ -67,7 +68,7 @@ class LogNumbers:
 
     def _take(self, *, sends_reports: bool) -> int | None:
         self.mark(sends_reports=sends_reports)
-        if not self._steps.is_executed(self._mark_step):
+        if self._mark_step > self._steps.executed_count:
             return None
         self.next_outgoing += 1
         return self.next_outgoing - 1

@@ -6,12 +6,11 @@ but cannot become a command, is refused. The engine checks everything else.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar, final
 
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import MISSING, SECOND_NS, WRONG_VALUE, FieldError, Message
-from raftbook.vocabulary.commands import NO_QUANTITY, CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import NO_QUANTITY, CancelAll, CancelOrder, Command, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.types import (
     CLIENT_LIST_ID_PATTERN,
     CLIENT_ORDER_ID_PATTERN,
@@ -95,6 +94,9 @@ _UNSUPPORTED: Final = (
     tags.PEG_ROUND_DIRECTION,
 )
 """To ignore one of these would change the order."""
+_PRICE_FAULTS: Final = (Reason.MALFORMED, Reason.PRICE_TOO_PRECISE)
+_QUANTITY_FAULTS: Final = (Reason.QUANTITY_TOO_SMALL, Reason.QUANTITY_TOO_PRECISE)
+"""The reasons for a number that is too small, and for one that is too precise."""
 
 
 class Terms(NamedTuple):
@@ -109,12 +111,16 @@ class Terms(NamedTuple):
     trailing_percent: Number | None = None
 
 
-class OrderRequest(NamedTuple):
+@final
+class OrderRequest:
     """`client_order_id` is the request's ClOrdID or ListID. A cancel or replace names its order by OrigClOrdID."""
 
-    command: NewOrder | NewList | CancelOrder | ReplaceOrder | CancelAll
-    client_order_id: str
-    terms: Terms | None = None
+    __slots__ = ("client_order_id", "command", "terms")
+
+    def __init__(self, command: Command, client_order_id: str, terms: Terms | None = None) -> None:
+        self.command = command
+        self.client_order_id = client_order_id
+        self.terms = terms
 
 
 class Named(NamedTuple):
@@ -148,7 +154,8 @@ class _RefusedError(Exception):
 
 def request_of(message: Message, account: str, max_resent_age_s: float) -> OrderRequest | Refusal:
     """For a message of ORDER_KINDS in a session of `account`. Commands have no `not_after`. Raises FieldError."""
-    kind, parts, reference = message.kind, [message], None
+    kind, parts = message.kind, [message]
+    reference: str | None = None
     if kind == kinds.NEW_ORDER_LIST:
         reference, parts = message.name(tags.LIST_ID), message.group(tags.NO_ORDERS, tags.CL_ORD_ID)
         if not 1 <= len(parts) <= MOST_LIST_ORDERS:
@@ -157,10 +164,10 @@ def request_of(message: Message, account: str, max_resent_age_s: float) -> Order
         reference = _known(message, tags.MASS_CANCEL_REQUEST_TYPE)
     elif kind != kinds.NEW_ORDER_SINGLE:
         reference = message.name(tags.ORIG_CL_ORD_ID)
-    named = tuple(_named(part, kind, reference) for part in parts)
+    named = tuple([_named(part, kind, reference) for part in parts])
     try:
-        for part, names in zip(parts, named, strict=True):
-            _check_names(part, names, account)
+        for at, part in enumerate(parts):
+            _check_names(part, named[at], account)
         if kind == kinds.NEW_ORDER_SINGLE:
             request = OrderRequest(_new_order(message, named[0], account), named[0].client_order_id)
         elif kind == kinds.NEW_ORDER_LIST:
@@ -170,7 +177,7 @@ def request_of(message: Message, account: str, max_resent_age_s: float) -> Order
             request = OrderRequest(_cancel_all(message, named[0], account), named[0].client_order_id)
         else:
             request = _change(message, named[0], account)
-        if not isinstance(request.command, CancelOrder | CancelAll):
+        if kind not in (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_MASS_CANCEL_REQUEST):
             _check_age(message, max_resent_age_s)
     except _RefusedError as error:
         return Refusal(kind, named, reference, error.reason, str(error))
@@ -237,8 +244,8 @@ def _new_order(message: Message, named: Named, account: str, *, is_exit: bool = 
         display_quantity=_quantity(message, tags.MAX_FLOOR),
         expire_time=_expire_time(message),
         self_trade_prevention=terms.self_trade_prevention,
-        spend=amount if terms.side is Side.BUY else None,
-        proceeds=amount if terms.side is Side.SELL else None,
+        spend=amount if amount and terms.side is Side.BUY else None,
+        proceeds=amount if amount and terms.side is Side.SELL else None,
         trailing_percent=terms.trailing_percent,
     )
 
@@ -308,22 +315,22 @@ def _known(message: Message, tag: str) -> str:
     return message.choice(tag, _KNOWN_VALUES[tag])
 
 
-def _meaning(message: Message, tag: str, meanings: Mapping[str, _Value]) -> _Value | None:
-    if not message.has(tag):
+def _meaning(message: Message, tag: str, meanings: dict[str, _Value]) -> _Value | None:
+    value = message.get(tag)
+    if value is None:
         return None
-    value = _known(message, tag)
     if value not in meanings:
-        raise _invalid(f"{tag}={value} is not supported; use one of {' '.join(meanings)}")
+        raise _invalid(f"{tag}={_known(message, tag)} is not supported; use one of {' '.join(meanings)}")
     return meanings[value]
 
 
 def _terms(message: Message) -> Terms:
     instructions = _instructions(message)
     for tag in _UNSUPPORTED:
-        if message.has(tag):
+        if tag in message.fields:
             raise _invalid(f"tag {tag} is not supported; leave it out")
     side = _meaning(message, tags.SIDE, SIDES)
-    percent = None
+    percent: Number | None = None
     if message.get(tags.ORD_TYPE) == PEGGED or TRAILING in instructions or message.has(tags.PEG_OFFSET_VALUE):
         percent = _trailing_percent(message, side, instructions)
         order_type: OrderType | None = OrderType.STOP_LIMIT if message.has(tags.PRICE) else OrderType.STOP
@@ -341,7 +348,10 @@ def _terms(message: Message) -> Terms:
 
 
 def _instructions(message: Message) -> list[str]:
-    values = (message.get(tags.EXEC_INST) or "").split(" ") if message.has(tags.EXEC_INST) else []
+    text = message.get(tags.EXEC_INST)
+    if text is None:
+        return []
+    values = text.split(" ")
     if any(len(value) != 1 or value not in _KNOWN_VALUES[tags.EXEC_INST] for value in values):
         raise FieldError(tags.EXEC_INST, WRONG_VALUE, "must have values of FIX 4.4, with one space between them")
     for value in values:
@@ -367,17 +377,15 @@ def _trailing_percent(message: Message, side: Side | None, instructions: list[st
 
 
 def _price(message: Message, tag: str) -> Number | None:
-    return _amount(message, tag, 1, Reason.MALFORMED, Reason.PRICE_TOO_PRECISE)
+    return _amount(message, tag, 1, _PRICE_FAULTS) if tag in message.fields else None
 
 
 def _quantity(message: Message, tag: str, lowest: int = 1) -> Number | None:
-    return _amount(message, tag, lowest, Reason.QUANTITY_TOO_SMALL, Reason.QUANTITY_TOO_PRECISE)
+    return _amount(message, tag, lowest, _QUANTITY_FAULTS) if tag in message.fields else None
 
 
-def _amount(message: Message, tag: str, lowest: int, too_small: Reason, too_precise: Reason) -> Number | None:
-    if not message.has(tag):
-        return None
-    number = message.number(tag)
+def _amount(message: Message, tag: str, lowest: int, faults: tuple[Reason, Reason]) -> Number:
+    number, (too_small, too_precise) = message.number(tag), faults
     if number.mantissa < lowest:
         raise _RefusedError(too_small, f"tag {tag} must be {'above zero' if lowest else 'zero or more'}")
     if number.decimals > MAX_DECIMALS:

@@ -6,14 +6,15 @@ A report depends only on its arguments, so every node makes the same one, also f
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple, cast
+from typing import Any, Final
 
 from raftbook.doors.fix.protocol import kinds, orders, tags
-from raftbook.doors.fix.protocol.codec import Field, Outgoing, outgoing, time_text
+from raftbook.doors.fix.protocol.codec import SOH, Field, Outgoing, outgoing, time_text, written
 from raftbook.doors.fix.protocol.notes import read_note
 from raftbook.doors.fix.protocol.orders import Named, Refusal
 from raftbook.doors.fix.protocol.service import Reject
 from raftbook.json_format.numbers import average_price, decimal_text, number_text
+from raftbook.vocabulary import codes
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, Command, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import Fill, OrderState, SessionReport
@@ -92,16 +93,14 @@ _ORDER_REJECT_REASONS: Final[dict[str, int]] = {
 }
 """OrdRejReason (103)."""
 
+_WAITING_STATUSES: Final = frozenset((OrderStatus.UNTRIGGERED, OrderStatus.INACTIVE))
+_STOPS: Final = frozenset((OrderType.STOP, OrderType.STOP_LIMIT))
+_NOT_WORKING: Final = written([(tags.WORKING_INDICATOR, "N")])
+_POST_ONLY: Final = written([(tags.EXEC_INST, orders.POST_ONLY)])
+
 _SIDES: Final = {side: value for value, side in orders.SIDES.items()}
 _ORDER_TYPES: Final = {order_type: value for value, order_type in orders.ORDER_TYPES.items()}
 _TIMES_IN_FORCE: Final = {time_in_force: value for value, time_in_force in orders.TIMES_IN_FORCE.items()}
-
-
-class Names(NamedTuple):
-    """The current ClOrdID of an order, and the OrigClOrdID if a cancel or replace has asked for this report."""
-
-    current: str
-    original: str | None = None
 
 
 def message_of(report: SessionReport, account: str, instruments: Mapping[str, Instrument]) -> Outgoing:
@@ -119,47 +118,47 @@ def message_of(report: SessionReport, account: str, instruments: Mapping[str, In
         refusal = refusal_of(command, name, report.reason or "", report.detail)
         return _refusal_report(refusal, exec_id, report.timestamp, account, order)
     assert order is not None, "all other reports are about an order"
-    instrument, names = instruments[order.symbol], Names(report.name or order.client_order_id, report.former_name)
+    instrument, name = instruments[order.symbol], report.name or order.client_order_id
     if report.duplicate:
-        return status_report(order, report.timestamp, instrument, names)
+        return status_report(order, report.timestamp, instrument, name)
     if report.fill is None:
         exec_type, more = _change_of(report, order)
     else:
         exec_type, more = _TRADE, _fields_of(report.fill, instrument)
         exec_id += "B" if order.side is Side.BUY else "S"
-    return _execution_report(order, exec_type, exec_id, report.timestamp, instrument, names, more)
+    return _execution_report(order, exec_type, exec_id, report.timestamp, instrument, name, report.former_name, more)
 
 
 # --- Orders ----------------------------------------------------------------------------------------------------------
 
 
-def _change_of(report: SessionReport, order: OrderState) -> tuple[str, list[Field]]:
+def _change_of(report: SessionReport, order: OrderState) -> tuple[str, str]:
     """The ExecType, and the fields that go with it."""
     kind, reason = report.kind, report.reason
-    more: list[Field] = [(tags.TEXT, reason)]
-    if kind is EventKind.ORDER_ACCEPTED:
-        return _NEW, more
-    if kind is EventKind.ORDER_REPLACED:
-        return _REPLACED, more
-    if kind is EventKind.ORDER_CANCELED:
-        return _ENDS[order.status], more
-    more.append((tags.EXEC_RESTATEMENT_REASON, _PARTIAL_DECLINE if reason is Reason.SELF_TRADE else _OTHER))
+    text = "" if reason is None else f"{tags.TEXT}={reason}{SOH}"
+    if kind == codes.ORDER_ACCEPTED:
+        return _NEW, text
+    if kind == codes.ORDER_REPLACED:
+        return _REPLACED, text
+    if kind == codes.ORDER_CANCELED:
+        return _ENDS[order.status], text
+    more: list[Field] = [(tags.EXEC_RESTATEMENT_REASON, _PARTIAL_DECLINE if reason is Reason.SELF_TRADE else _OTHER)]
     if kind is not EventKind.ORDER_RESTATED and order.status is OrderStatus.OPEN:
         more.append((tags.WORKING_INDICATOR, "Y"))
-    return _RESTATED, more
+    return _RESTATED, text + written(more)
 
 
-def _fields_of(fill: Fill, instrument: Instrument) -> list[Field]:
-    more: list[Field] = [
-        (tags.LAST_PX, decimal_text(fill.price, instrument.price_decimals)),
-        (tags.LAST_QTY, decimal_text(fill.quantity, instrument.quantity_decimals)),
-        (tags.SECONDARY_EXEC_ID, fill.trade_id),
-        (tags.LAST_LIQUIDITY_IND, _MAKER if fill.is_maker else _TAKER),
-    ]
-    if fill.fee is not None:
-        fee = number_text(fill.fee)
-        more += [(tags.COMMISSION, fee), (tags.COMM_TYPE, _ABSOLUTE), (tags.COMM_CURRENCY, fill.fee_asset)]
-    return more
+def _fields_of(fill: Fill, instrument: Instrument) -> str:
+    text = (
+        f"{tags.LAST_PX}={decimal_text(fill.price, instrument.price_decimals)}{SOH}"
+        f"{tags.LAST_QTY}={decimal_text(fill.quantity, instrument.quantity_decimals)}{SOH}"
+        f"{tags.SECONDARY_EXEC_ID}={fill.trade_id}{SOH}"
+        f"{tags.LAST_LIQUIDITY_IND}={_MAKER if fill.is_maker else _TAKER}{SOH}"
+    )
+    if fill.fee is None:
+        return text
+    fee = number_text(fill.fee)
+    return text + written([(tags.COMMISSION, fee), (tags.COMM_TYPE, _ABSOLUTE), (tags.COMM_CURRENCY, fill.fee_asset)])
 
 
 def no_order_report(named: Named, account: str, time_ns: int, reason: str | None, more: Sequence[Field]) -> Outgoing:
@@ -178,16 +177,16 @@ def _without_order(named: Named, account: str, more: Sequence[Field]) -> Outgoin
         (tags.ACCOUNT, account),
         (tags.SYMBOL, named.symbol),
         (tags.SIDE, named.side),
-        *((tag, 0) for tag in (tags.LEAVES_QTY, tags.CUM_QTY, tags.AVG_PX)),
+        *[(tag, 0) for tag in (tags.LEAVES_QTY, tags.CUM_QTY, tags.AVG_PX)],
         *more,
     )
 
 
 def status_report(
-    order: OrderState, time_ns: int, instrument: Instrument, names: Names, more: Sequence[Field] = ()
+    order: OrderState, time_ns: int, instrument: Instrument, name: str, more: Sequence[Field] = ()
 ) -> Outgoing:
-    """The order as it is. `more` has the fields that repeat the request."""
-    return _execution_report(order, _STATUS, _STATUS_EXEC_ID, time_ns, instrument, names, more)
+    """The order as it is, with its current ClOrdID. `more` has the fields that repeat the request."""
+    return _execution_report(order, _STATUS, _STATUS_EXEC_ID, time_ns, instrument, name, None, written(more))
 
 
 def _execution_report(
@@ -196,56 +195,56 @@ def _execution_report(
     exec_id: str,
     time_ns: int,
     instrument: Instrument,
-    names: Names,
-    more: Sequence[Field],
+    name: str,
+    former_name: str | None,
+    more: str,
 ) -> Outgoing:
+    """Nearly all messages are these, so it writes the text itself. `more` is text too."""
     prices, quantities, filled = instrument.price_decimals, instrument.quantity_decimals, order.filled_quantity
-    return outgoing(
-        kinds.EXECUTION_REPORT,
-        (tags.ORDER_ID, order.order_id),
-        (tags.CL_ORD_ID, names.current),
-        (tags.ORIG_CL_ORD_ID, names.original),
-        (tags.LIST_ID, order.client_list_id),
-        (tags.EXEC_ID, exec_id),
-        (tags.EXEC_TYPE, exec_type),
-        (tags.ORD_STATUS, _status_of(order)),
-        (tags.WORKING_INDICATOR, "N" if order.status in (OrderStatus.UNTRIGGERED, OrderStatus.INACTIVE) else None),
-        (tags.ACCOUNT, order.account),
-        (tags.SYMBOL, order.symbol),
-        (tags.SIDE, _SIDES[order.side]),
-        (tags.ORDER_QTY, decimal_text(order.quantity, quantities)),
-        *_type_of(order),
-        (tags.TIME_IN_FORCE, _TIMES_IN_FORCE[order.time_in_force]),
-        (tags.PRICE, _decimal(order.price, prices)),
-        (tags.STOP_PX, _decimal(order.stop_price, prices)),
-        (tags.MAX_FLOOR, _decimal(order.display_quantity, quantities)),
-        (tags.EXPIRE_TIME, None if order.expire_time is None else time_text(order.expire_time)),
-        (tags.LEAVES_QTY, decimal_text(order.leaves_quantity if order.status in LIVE_STATUSES else 0, quantities)),
-        (tags.CUM_QTY, decimal_text(filled, quantities)),
-        (tags.AVG_PX, average_price(order.notional, filled, prices) if filled else 0),
-        (tags.TRANSACT_TIME, time_text(time_ns)),
-        *more,
+    status, price = order.status, order.price
+    ids = "" if former_name is None else f"{tags.ORIG_CL_ORD_ID}={former_name}{SOH}"
+    if order.client_list_id is not None:
+        ids += f"{tags.LIST_ID}={order.client_list_id}{SOH}"
+    waits = _NOT_WORKING if status in _WAITING_STATUSES else ""
+    terms = "" if price is None else f"{tags.PRICE}={decimal_text(price, prices)}{SOH}"
+    if order.stop_price is not None:
+        terms += f"{tags.STOP_PX}={decimal_text(order.stop_price, prices)}{SOH}"
+    if order.display_quantity is not None:
+        terms += f"{tags.MAX_FLOOR}={decimal_text(order.display_quantity, quantities)}{SOH}"
+    if order.expire_time is not None:
+        terms += f"{tags.EXPIRE_TIME}={time_text(order.expire_time)}{SOH}"
+    leaves = order.leaves_quantity if status in LIVE_STATUSES else 0
+    body = (
+        f"{tags.ORDER_ID}={order.order_id}{SOH}{tags.CL_ORD_ID}={name}{SOH}{ids}"
+        f"{tags.EXEC_ID}={exec_id}{SOH}{tags.EXEC_TYPE}={exec_type}{SOH}"
+        f"{tags.ORD_STATUS}={_status_of(order)}{SOH}{waits}"
+        f"{tags.ACCOUNT}={order.account}{SOH}{tags.SYMBOL}={order.symbol}{SOH}{tags.SIDE}={_SIDES[order.side]}{SOH}"
+        f"{tags.ORDER_QTY}={decimal_text(order.quantity, quantities)}{SOH}{_type_of(order)}"
+        f"{tags.TIME_IN_FORCE}={_TIMES_IN_FORCE[order.time_in_force]}{SOH}{terms}"
+        f"{tags.LEAVES_QTY}={decimal_text(leaves, quantities)}{SOH}"
+        f"{tags.CUM_QTY}={decimal_text(filled, quantities)}{SOH}"
+        f"{tags.AVG_PX}={average_price(order.notional, filled, prices) if filled else '0'}{SOH}"
+        f"{tags.TRANSACT_TIME}={time_text(time_ns)}{SOH}{more}"
     )
-
-
-def _decimal(units: int | None, decimals: int) -> str | None:
-    return None if units is None else decimal_text(units, decimals)
+    return Outgoing(kinds.EXECUTION_REPORT, body)
 
 
 def _status_of(order: OrderState) -> str:
     return _ENDS.get(order.status, _PARTLY_FILLED if order.filled_quantity else _NEW)
 
 
-def _type_of(order: OrderState) -> list[Field]:
-    tail, is_buy = cast("NewOrder", order), order.side is Side.BUY  # Both have the same tail.
-    points = None if tail.trailing_percent is None else tail.trailing_percent.to_units(PERCENT_DECIMALS)
-    if points is not None:
-        peg = (tags.PEG_OFFSET_VALUE, points if is_buy else -points), (tags.PEG_OFFSET_TYPE, orders.BASIS_POINTS)
-        return [(tags.ORD_TYPE, orders.PEGGED), (tags.EXEC_INST, orders.TRAILING), *peg]
-    if order.order_type is OrderType.STOP and tail.trigger is (Trigger.BELOW if is_buy else Trigger.ABOVE):
-        return [(tags.ORD_TYPE, _MARKET_IF_TOUCHED)]
-    instruction = orders.POST_ONLY if order.post_only else None
-    return [(tags.ORD_TYPE, _ORDER_TYPES[order.order_type]), (tags.EXEC_INST, instruction)]
+def _type_of(order: OrderState) -> str:
+    order_type = order.order_type
+    if order_type in _STOPS:
+        tail: Any = order  # It has the tail of a NewOrder.
+        is_buy = order.side is Side.BUY
+        points = None if tail.trailing_percent is None else tail.trailing_percent.to_units(PERCENT_DECIMALS)
+        if points is not None:
+            peg = (tags.PEG_OFFSET_VALUE, points if is_buy else -points), (tags.PEG_OFFSET_TYPE, orders.BASIS_POINTS)
+            return written([(tags.ORD_TYPE, orders.PEGGED), (tags.EXEC_INST, orders.TRAILING), *peg])
+        if order_type is OrderType.STOP and tail.trigger is (Trigger.BELOW if is_buy else Trigger.ABOVE):
+            return written([(tags.ORD_TYPE, _MARKET_IF_TOUCHED)])
+    return f"{tags.ORD_TYPE}={_ORDER_TYPES[order_type]}{SOH}{_POST_ONLY if order.post_only else ''}"
 
 
 def _mass_cancel_report(command: CancelAll, report: SessionReport, exec_id: str) -> Outgoing:
@@ -268,9 +267,9 @@ def _mass_cancel_report(command: CancelAll, report: SessionReport, exec_id: str)
 
 def refusal_of(command: Command, name: str, reason: str, detail: str | None) -> Refusal:
     """Of a request that has become this command. `name` is its ClOrdID."""
-    if isinstance(command, NewOrder | NewList):
-        new_orders = (command,) if isinstance(command, NewOrder) else command.orders
-        named = tuple(Named(order.client_order_id, order.symbol, _SIDES[order.side]) for order in new_orders)
+    if isinstance(command, (NewOrder, NewList)):
+        new_orders = [command] if isinstance(command, NewOrder) else [*command.orders]
+        named = tuple([Named(order.client_order_id, order.symbol, _SIDES[order.side]) for order in new_orders])
         if isinstance(command, NewOrder):
             return Refusal(kinds.NEW_ORDER_SINGLE, named, None, reason, detail)
         return Refusal(kinds.NEW_ORDER_LIST, named, command.client_list_id, reason, detail)
@@ -278,7 +277,7 @@ def refusal_of(command: Command, name: str, reason: str, detail: str | None) -> 
         named = (Named(name, command.symbol, None if command.side is None else _SIDES[command.side]),)
         scope = orders.ALL_ORDERS if command.symbol is None else orders.ONE_SYMBOL
         return Refusal(kinds.ORDER_MASS_CANCEL_REQUEST, named, scope, reason, detail)
-    assert isinstance(command, CancelOrder | ReplaceOrder), "FIX has no other requests"
+    assert isinstance(command, (CancelOrder, ReplaceOrder)), "FIX has no other requests"
     kind = kinds.ORDER_CANCEL_REQUEST if isinstance(command, CancelOrder) else kinds.ORDER_CANCEL_REPLACE_REQUEST
     return Refusal(kind, (Named(name),), command.client_order_id, reason, detail)
 
@@ -315,7 +314,7 @@ def _list_reject(refusal: Refusal, code: Field, time_ns: int, text: str) -> Outg
         (tags.TRANSACT_TIME, time_text(time_ns)),
         (tags.TOT_NO_ORDERS, len(refusal.named)),
         (tags.NO_ORDERS, len(refusal.named)),
-        *(field for named in refusal.named for field in [(tags.CL_ORD_ID, named.client_order_id), *of_each]),
+        *[field for named in refusal.named for field in [(tags.CL_ORD_ID, named.client_order_id), *of_each]],
     )
 
 

@@ -1,4 +1,4 @@
-"""What a session needs from the rest: a service for its requests, and the numbers of the messages that it sends.
+"""What a session needs from the rest: a service for its requests, the numbers of its messages, and the log.
 
 A session sends two kinds of messages. **Reports** are kept somewhere else, and can be resent. **Own messages** are all
 others, and a resend skips them with a gap fill.
@@ -8,10 +8,15 @@ Where a method here makes the session wait, its owner must poll the session agai
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol
+
+from msgspec import Struct
 
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import Message, Outgoing, outgoing
+from raftbook.engine.exchange import Exchange
+from raftbook.vocabulary.commands import SessionStep
 
 # The values of BusinessRejectReason (380).
 OTHER_REASON: Final = 0
@@ -56,7 +61,7 @@ class Service(Protocol):
         """Sends it, as a report or as an own message."""
 
 
-class Numbered(NamedTuple):
+class Numbered(Struct, frozen=True, gc=False):
     """A report with its MsgSeqNum. A resend has `made_at_ns` as its OrigSendingTime."""
 
     number: int
@@ -82,6 +87,21 @@ class Numbering(Protocol):
 
     def first_report(self, first: int, last: int, /) -> Numbered | None:
         """For a resend: the first report that had a number from `first` to `last`. Raises ReportsLostError."""
+
+
+class Log(Protocol):
+    """The node, as a session sees it. If it makes the session wait, it polls the session again later."""
+
+    @property
+    def origin(self) -> str: ...
+    @property
+    def exchange(self) -> Exchange: ...
+
+    def may_ask(self, outstanding: int, /) -> bool:
+        """Whether the client may send one more message, while so many commands are not executed yet."""
+
+    def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
+        """Takes some of the first steps, and returns their sequences. It takes none if they must wait."""
 
 
 class OwnNumbers:

@@ -12,16 +12,15 @@ order of their requests, and a client that does not read cannot fill the memory.
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Iterator
-from enum import Enum, auto
 from math import inf
 from typing import Final, NamedTuple
 
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import (
     MAX_MESSAGE_BYTES,
+    SOH,
     VERSION,
     WRONG_COMP_ID,
     WRONG_KIND,
@@ -60,7 +59,7 @@ STEPS_A_POLL: Final = 128
 BYTES_A_POLL: Final = 64 << 10
 """A poll ends after either, so that other connections get their turn."""
 
-_KIND: Final = re.compile(r"[A-Za-z0-9]{1,8}")
+_MAX_KIND_CHARACTERS: Final = 8
 _ANSWERED: Final = ""
 """Stands for an early message that was answered at once."""
 _LOGOUT: Final = parse("35=5\x01")
@@ -75,19 +74,23 @@ class Now(NamedTuple):
     wall_ns: int
 
 
-class _State(Enum):
-    NEW = auto()
-    DECIDING = auto()
-    """A Logon waits for `accept` or `refuse`."""
-    OPEN = auto()
-    LEAVING = auto()
-    """A Logout waits to be written."""
-    CLOSED = auto()
+# The states of a session. To read a member of an enum would take five times as long.
+_NEW: Final = 0
+_DECIDING: Final = 1
+"""A Logon waits for `accept` or `refuse`."""
+_OPEN: Final = 2
+_LEAVING: Final = 3
+"""A Logout waits to be written."""
+_CLOSED: Final = 4
 
 
 def too_low(expected: int, received: int) -> str:
     """Engines look for these words in a Logout."""
     return f"MsgSeqNum too low, expecting {expected} but received {received}"
+
+
+def _is_kind(text: str) -> bool:
+    return len(text) <= _MAX_KIND_CHARACTERS and text.isascii() and text.isalnum()
 
 
 class Session:
@@ -108,11 +111,13 @@ class Session:
         self._comp_id = comp_id
         self._logon_timeout_s = logon_timeout_s
         self._now = now
-        self._state = _State.NEW
+        self._state: int = _NEW
         self._logon_ends_at_s = self.due_at_s
         self._logon: Logon | None = None
         self._is_logon_taken = True
         self._sender = self._target = ""
+        self._comp_ids = ""
+        """The two fields, as the messages of this side have them."""
         self._service: Service | None = None
         self._numbering: Numbering = OwnNumbers()
         # Reading.
@@ -140,7 +145,7 @@ class Session:
     @property
     def is_closed(self) -> bool:
         """Then write what `poll` has returned, and close the connection."""
-        return self._state is _State.CLOSED
+        return self._state == _CLOSED
 
     @property
     def wants_input(self) -> bool:
@@ -152,7 +157,7 @@ class Session:
         return self._reader.unread_bytes + self._early_bytes + (0 if self._held is None else len(self._held.body))
 
     def receive(self, data: bytes) -> None:
-        if self._state not in (_State.LEAVING, _State.CLOSED):
+        if self._state not in (_LEAVING, _CLOSED):
             self._reader.feed(data)
 
     def poll(self, now: Now, *, has_room: bool = True) -> bytes:
@@ -174,7 +179,7 @@ class Session:
 
     def take_logon(self) -> Logon | None:
         """Returns each Logon once. Another one comes if the client resets the numbers within the connection."""
-        is_new = self._state is _State.DECIDING and not self._is_logon_taken
+        is_new = self._state == _DECIDING and not self._is_logon_taken
         self._is_logon_taken = True
         return self._logon if is_new else None
 
@@ -186,11 +191,11 @@ class Session:
         Set `awaits_resend` if the last connection ended without Logout, and the Logon does not reset the numbers.
         """
         logon = self._logon
-        if self._state is not _State.DECIDING or logon is None:
+        if self._state != _DECIDING or logon is None:
             return
         assert logon.number >= expected, "a Logon with a number that is too low is refused"
-        self._state, self._service, self._numbering = _State.OPEN, service, numbering
-        self._heartbeat_s, self._heard_at_s = logon.heartbeat_s, now.monotonic_s
+        self._state, self._service, self._numbering = _OPEN, service, numbering
+        self._heartbeat_s, self._heard_at_s = float(logon.heartbeat_s), now.monotonic_s
         self._reports_at_s = now.monotonic_s + RESEND_WAIT_S if awaits_resend else -inf
         self._early, self._early_bytes, self._asked_up_to = {}, 0, 0
         answer = outgoing(
@@ -211,26 +216,26 @@ class Session:
 
         Otherwise a client that continues a session gets none: its engine would count it, and skip a report.
         """
-        if self._state is _State.DECIDING and self._logon is not None:
+        if self._state == _DECIDING and self._logon is not None:
             self._refuse(reason, logout_number or (1 if self._logon.number == 1 else None))
 
     def send(self, message: Outgoing | Iterator[Outgoing]) -> None:
         """Queues an own message. Those of an iterator are made when their turn comes. A Logout ends the session."""
-        if self._state in (_State.OPEN, _State.DECIDING):
+        if self._state in (_OPEN, _DECIDING):
             self._own.append(message)
             self.backlog_bytes += len(message.body) if isinstance(message, Outgoing) else 0
 
     def log_out(self, reason: str) -> None:
         """Writes the own messages that wait, and a Logout. Then the session ends."""
-        if self._state is _State.OPEN:
+        if self._state == _OPEN:
             self._leave(reason, reason)
-        elif self._state is not _State.LEAVING:
+        elif self._state != _LEAVING:
             self.close(reason)
 
     def close(self, reason: str) -> None:
         """Ends the session at once, without Logout."""
         self.end_reason = self.end_reason or reason
-        self._state, self._service, self._held, self._resend = _State.CLOSED, None, None, range(0)
+        self._state, self._service, self._held, self._resend = _CLOSED, None, None, range(0)
         self._numbering, self._reader = OwnNumbers(), Reader()
         self._own.clear()
         self._early.clear()
@@ -238,7 +243,7 @@ class Session:
 
     def _leave(self, reason: str, text: str | None) -> None:
         self.send(outgoing(kinds.LOGOUT, (tags.TEXT, text)))
-        self._state, self.end_reason = _State.LEAVING, reason
+        self._state, self.end_reason = _LEAVING, reason
 
     def _refuse(self, reason: str, logout_number: int | None) -> None:
         self.has_refused_logon = True
@@ -252,11 +257,11 @@ class Session:
     # Writing.
 
     def _write_next(self) -> bytes:
-        if self._state not in (_State.OPEN, _State.LEAVING):
+        if self._state not in (_OPEN, _LEAVING):
             return b""
         if self._resend:
             return self._resend_next()
-        own = self._next_own()
+        own = self._next_own() if self._own else None
         if own is None:
             report = self._numbering.take_report() if self._now.monotonic_s >= self._reports_at_s else None
             return b"" if report is None else self._framed(report.number, report.message)
@@ -306,25 +311,17 @@ class Session:
 
     def _framed(self, number: int, message: Outgoing, more_header: str = "") -> bytes:
         self._sent_at_s = self._now.monotonic_s
-        header = written(
-            [
-                (tags.MSG_TYPE, message.kind),
-                (tags.SENDER_COMP_ID, self._target),
-                (tags.TARGET_COMP_ID, self._sender),
-                (tags.MSG_SEQ_NUM, number),
-                (tags.SENDING_TIME, time_text(self._now.wall_ns)),
-            ]
-        )
-        return framed(header + more_header + message.body)
+        numbered = f"{tags.MSG_TYPE}={message.kind}{SOH}{self._comp_ids}{tags.MSG_SEQ_NUM}={number}{SOH}"
+        return framed(f"{numbered}{tags.SENDING_TIME}={time_text(self._now.wall_ns)}{SOH}{more_header}{message.body}")
 
     # Timers.
 
     def _mind_timers(self) -> bool:
         """Returns whether one was due."""
         now_s = self._now.monotonic_s
-        if self._state in (_State.NEW, _State.DECIDING) and now_s >= self._logon_ends_at_s:
+        if self._state in (_NEW, _DECIDING) and now_s >= self._logon_ends_at_s:
             self.close(f"no Logon was accepted within {self._logon_timeout_s:g} s")
-        elif self._state is not _State.OPEN:
+        elif self._state != _OPEN:
             return False
         elif now_s >= self._silence_ends_at_s():
             if self._tested_at_s is None:
@@ -347,8 +344,8 @@ class Session:
         return inf if self._own or self._resend else self._sent_at_s + self._heartbeat_s
 
     def _next_timer_s(self) -> float:
-        if self._state is not _State.OPEN:
-            return self._logon_ends_at_s if self._state in (_State.NEW, _State.DECIDING) else inf
+        if self._state != _OPEN:
+            return self._logon_ends_at_s if self._state in (_NEW, _DECIDING) else inf
         reports_at_s = self._reports_at_s if self._reports_at_s > self._now.monotonic_s else inf
         return min(self._silence_ends_at_s(), self._heartbeat_at_s(), reports_at_s)
 
@@ -356,12 +353,12 @@ class Session:
 
     def _read_next(self) -> bool:
         """Returns whether it got further."""
-        if self._state not in (_State.NEW, _State.OPEN):
+        if self._state not in (_NEW, _OPEN):
             return False
         try:
             message = self._held = self._held or self._next_message()
         except (GarbledError, TooLongError) as error:
-            if self._state is _State.NEW or isinstance(error, TooLongError):
+            if self._state == _NEW or isinstance(error, TooLongError):
                 self.close(str(error))
             else:
                 self.notes.append(f"bytes were ignored: {error}")
@@ -383,8 +380,9 @@ class Session:
         return True
 
     def _next_message(self) -> Message | None:
-        while (body := self._early.pop(self.next_incoming, None)) == _ANSWERED:
-            self.next_incoming += 1
+        body: str | None = None
+        while self._early and (body := self._early.pop(self.next_incoming, None)) == _ANSWERED:
+            self.next_incoming, body = self.next_incoming + 1, None
         self._is_held_early = body is not None
         if body is None:
             return self._reader.read()
@@ -398,16 +396,17 @@ class Session:
         is_told = False
         try:
             self._sender, self._target = message.name(tags.SENDER_COMP_ID), message.name(tags.TARGET_COMP_ID)
+            self._comp_ids = written([(tags.SENDER_COMP_ID, self._target), (tags.TARGET_COMP_ID, self._sender)])
             is_told = purpose_of(self._target, self._comp_id) is Purpose.MARKET_DATA
             is_told = is_told or message.whole(tags.MSG_SEQ_NUM) == 1
             self._decide(read_logon(message, self._comp_id))
             check_sending_time(message, self._now.wall_ns, self._now.wall_ns)
         except FieldError as error:
-            self._state = _State.DECIDING
+            self._state = _DECIDING
             self._refuse(f"Logon refused: {error}", 1 if is_told else None)
 
     def _decide(self, logon: Logon) -> None:
-        self._state, self._logon, self._is_logon_taken = _State.DECIDING, logon, False
+        self._state, self._logon, self._is_logon_taken = _DECIDING, logon, False
         if self._service is not None:
             self._logon_ends_at_s = self._now.monotonic_s + self._logon_timeout_s
 
@@ -438,7 +437,7 @@ class Session:
             elif not message.flag(tags.POSS_DUP_FLAG):
                 self.log_out(too_low(expected, number))
         except FieldError as error:
-            kind = message.kind if _KIND.fullmatch(message.kind) else message.kind[:1]
+            kind = message.kind if _is_kind(message.kind) else message.kind[:1]
             reject = Reject(max(number, 0), kind, error.tag, error.reason, str(error))
             if error.reason in (WRONG_COMP_ID, WRONG_TIME) and number == expected:
                 service.reject(reject, self.next_incoming)  # The message has counted, so its Reject must not be lost.
@@ -482,7 +481,7 @@ class Session:
         elif kind in (kinds.REJECT, kinds.BUSINESS_MESSAGE_REJECT):
             told = f"{message.fields.get(tags.REF_SEQ_NUM, '?')}: {message.fields.get(tags.TEXT, 'no text')}"
             self.notes.append(f"the client rejected message {told[:_MAX_NOTE_CHARACTERS]}")
-        elif _KIND.fullmatch(kind) is None:
+        elif not _is_kind(kind):
             raise FieldError(tags.MSG_TYPE, WRONG_KIND, "is not a valid MsgType")
         elif kind != kinds.HEARTBEAT and not service.take(message, self.next_incoming):
             text = f"a session with {self._target} does not take MsgType {kind}"

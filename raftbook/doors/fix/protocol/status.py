@@ -8,7 +8,7 @@ from typing import Final
 from raftbook.doors.fix.protocol import orders, tags
 from raftbook.doors.fix.protocol.codec import Field, Message, Outgoing
 from raftbook.doors.fix.protocol.orders import Named, Refusal
-from raftbook.doors.fix.protocol.reports import Names, id_and_status, no_order_report, status_report
+from raftbook.doors.fix.protocol.reports import id_and_status, no_order_report, status_report
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.vocabulary.events import OrderState
@@ -37,7 +37,7 @@ def order_status(message: Message, exchange: Exchange, kept: KeptSession) -> Out
         return no_order_report(named, kept.account, exchange.time, orders.FORBIDDEN, more)
     if order is None or order.account != kept.account:
         return no_order_report(named, kept.account, exchange.time, Reason.UNKNOWN_ORDER, more)
-    return status_report(order, exchange.time, exchange.instruments[order.symbol], _names(order, exchange), more)
+    return status_report(order, exchange.time, exchange.instruments[order.symbol], _name(order, exchange), more)
 
 
 def mass_status(message: Message, exchange: Exchange, kept: KeptSession) -> Iterator[Outgoing]:
@@ -53,7 +53,7 @@ def mass_status(message: Message, exchange: Exchange, kept: KeptSession) -> Iter
     elif symbol is not None and symbol not in exchange.instruments:
         reason = Reason.UNKNOWN_SYMBOL
     live = [] if reason else exchange.orders(kept.account, symbol, orders.SIDES.get(side or ""))
-    found = [(order, exchange.instruments[order.symbol], _names(order, exchange)) for order in live]
+    found = [(order, exchange.instruments[order.symbol], _name(order, exchange)) for order in live]
     time_ns = exchange.time
 
     def more(place: int) -> list[Field]:
@@ -63,8 +63,8 @@ def mass_status(message: Message, exchange: Exchange, kept: KeptSession) -> Iter
     if not found:
         return iter([no_order_report(Named("", _NO_SYMBOL, _UNDISCLOSED), kept.account, time_ns, reason, more(0))])
     return (
-        status_report(order, time_ns, instrument, names, more(place))
-        for place, (order, instrument, names) in enumerate(found, 1)
+        status_report(order, time_ns, instrument, name, more(place))
+        for place, (order, instrument, name) in enumerate(found, 1)
     )
 
 
@@ -72,7 +72,7 @@ def with_order(refusal: Refusal, exchange: Exchange, session_id: int) -> Refusal
     """A refused cancel or replace with the order that it names, as that is now. Otherwise it would look rejected."""
     kept, name = exchange.sessions.get(session_id), refusal.reference or ""
     order = None if kept is None or name not in kept.names else exchange.order(kept.names[name])
-    if order is None or name not in (order.client_order_id, _names(order, exchange).current):
+    if order is None or name not in (order.client_order_id, _name(order, exchange)):
         return refusal
     return refusal._replace(order=id_and_status(order))
 
@@ -85,5 +85,5 @@ def _is_for_other(message: Message, kept: KeptSession) -> bool:
     return message.get(tags.ACCOUNT) not in (None, kept.account)
 
 
-def _names(order: OrderState, exchange: Exchange) -> Names:
-    return Names(exchange.sessions.name_of(order.account, order.order_id) or order.client_order_id)
+def _name(order: OrderState, exchange: Exchange) -> str:
+    return exchange.sessions.name_of(order.account, order.order_id) or order.client_order_id

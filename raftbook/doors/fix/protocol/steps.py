@@ -3,81 +3,83 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Sequence
 
-from raftbook.engine.exchange import Exchange
-from raftbook.vocabulary.commands import Command, SessionCommand
+from raftbook.doors.fix.protocol.service import Log
+from raftbook.vocabulary.commands import Command, SessionCommand, SessionRequest, SessionStep
 
 LateStep = Callable[[], SessionCommand]
 """Makes its command from the state, when all steps before it are executed."""
 
 
-class Log(Protocol):
-    """The node, as a session sees it. If it makes the session wait, it polls the session again later."""
-
-    @property
-    def origin(self) -> str: ...
-    @property
-    def exchange(self) -> Exchange: ...
-
-    def may_ask(self, outstanding: int, /) -> bool:
-        """Whether the client may send one more message, while so many commands are not executed yet."""
-
-    def enter(self, account: str, step: SessionCommand, request: Command | None, /) -> int | None:
-        """Returns the sequence of the command, or None if it must wait. `request` goes into a SessionRequest."""
-
-
 class Steps:
-    """A session reads no further message while a step waits. So only a few do."""
+    """Requests enter together, at the next `flush`. While a step waits, a session reads no further message."""
 
     def __init__(self, log: Log, account: str) -> None:
+        self.is_waiting = False
+        """Whether the next step could not enter."""
+        self.outstanding = 0
+        self.executed_count = 0
+        """As of the last `review`."""
         self._log = log
         self._account = account
-        self._count = 0
-        self._waiting: deque[tuple[SessionCommand | LateStep, Command | None]] = deque()
+        self._waiting: list[tuple[SessionCommand | LateStep, Command | None]] = []
         """The node has not taken these yet."""
         self._entered: deque[int] = deque()
-        """The sequences of those that were not executed at the last `review`."""
+        """The sequences of those that are not executed yet."""
 
-    @property
-    def is_waiting(self) -> bool:
-        return bool(self._waiting)
+    def add(self, step: SessionCommand | LateStep) -> int:
+        """Returns the `executed_count` that includes it."""
+        self._waiting.append((step, None))
+        self.outstanding += 1
+        self.flush()
+        return self.executed_count + self.outstanding
 
-    @property
-    def outstanding(self) -> int:
-        return len(self._waiting) + len(self._entered)
-
-    def add(self, step: SessionCommand | LateStep, request: Command | None = None) -> int:
-        """Returns its number, for `is_executed`."""
-        self._waiting.append((step, request))
-        self._count += 1
-        self._enter()
-        return self._count
-
-    def is_executed(self, number: int) -> bool:
-        return number <= self._count - self.outstanding
+    def add_request(self, step: SessionRequest, command: Command) -> None:
+        self._waiting.append((step, command))
+        self.outstanding += 1
 
     def review(self) -> None:
         """It needs no events, so a snapshot may cover the steps."""
         executed = self._log.exchange.watermarks.get(self._log.origin, 0)
         while self._entered and self._entered[0] <= executed:
             self._entered.popleft()
+            self.executed_count += 1
+            self.outstanding -= 1
         self._enter()
 
-    def drop_waiting(self) -> None:
-        self._count -= len(self._waiting)
+    def drop_waiting(self) -> bool:
+        """Returns whether there were any."""
+        count = len(self._waiting)
+        self.outstanding -= count
         self._waiting.clear()
+        self.is_waiting = False
+        return count > 0
+
+    def flush(self) -> None:
+        if not self.is_waiting:
+            self._enter()
 
     def _enter(self) -> None:
+        """If the node has no room for all, they enter one by one."""
         while self._waiting:
-            step, request = self._waiting[0]
-            if callable(step):
-                if self._entered:
+            steps = self._ready(1 if self.is_waiting else len(self._waiting))
+            sequences: Sequence[int] = self._log.enter(self._account, steps) if steps else range(0)
+            if not sequences:
+                self.is_waiting = True
+                if len(steps) <= 1:
                     return
-                step = step()
-            sequence = self._log.enter(self._account, step, request)
-            if sequence is None:
-                return
-            self._waiting.popleft()
-            self._entered.append(sequence)
+            del self._waiting[: len(sequences)]
+            self._entered.extend(sequences)
+        self.is_waiting = False
+
+    def _ready(self, most: int) -> list[SessionStep]:
+        steps: list[SessionStep] = []
+        for step, request in self._waiting[:most]:
+            if isinstance(step, tuple):
+                steps.append((step, request))
+            elif steps or self._entered:
+                break
+            else:
+                steps.append((step(), request))
+        return steps
