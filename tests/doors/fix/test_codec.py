@@ -50,6 +50,7 @@ def test_faults_of_fields():
         ("44=" + "9" * 5000, "number", 5),
         ("44=" + "9" * 5000, "whole", 6),
         ("44=20270229-00:00:00", "time", 6),
+        *((f"44=20270101-00:00:00{end}", "time", 6) for end in (".", "0", ".²", "." + "1" * 13)),
         ("44=y", "flag", 6),
     ):
         with pytest.raises(FieldError) as caught:
@@ -62,7 +63,7 @@ def test_faults_of_fields():
 
 
 def test_limits():
-    assert read_all(wire("35=0|58=" + "x" * 65_000), b"x" * 65_000, wire("35=0"))[1] == "35=0"
+    assert read_all(wire("35=0|58=" + "\xff" * 65_000), b"x" * 65_000, wire("35=0"))[1] == "35=0"
     for data in (b"8=FIX.4.4\x019=65536\x01", b"x" * 66_000, wire("0=0") * 3_000):
         with pytest.raises(TooLongError):
             read_all(data)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import random
+
 import pytest
 
 from raftbook.doors.fix.protocol.codec import FieldError, parse
@@ -10,6 +13,7 @@ from raftbook.doors.fix.protocol.orders import Refusal, request_of
 from raftbook.doors.fix.protocol.reports import message_of
 from raftbook.engine.exchange import Exchange
 from raftbook.vocabulary import decode_command, encode_command
+from raftbook.vocabulary.command_bytes import decode_logged, encode_step
 from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
@@ -21,8 +25,9 @@ from raftbook.vocabulary.commands import (
     SessionRequest,
     SetStatus,
 )
-from raftbook.vocabulary.types import NEWEST_LEVEL, Number, SessionType, TradingStatus
+from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Number, SessionType, TradingStatus
 from tests.support.fix_text import has
+from tests.tiers import seeds
 
 NOW_NS = 1_800_000_000 * 10**9
 BUY = "35=D|11=a|55=ACME|54=1|38=5|40=2|44=100"
@@ -156,6 +161,42 @@ def test_an_instrument_that_does_not_trade():
     for status in (TradingStatus.HALTED, TradingStatus.CLOSED):
         venue.execute(SetStatus("ACME", status))
         assert has(venue.answers(BUY.replace("11=a", f"11={status.label}"))[0], "150=8|103=2")
+
+
+def check_is_readable(asked) -> None:
+    step = SessionRequest(*[MAX_INTEGER] * 3, b"", asked.client_order_id, *(asked.terms or ()))
+    logged = decode_logged(encode_step(step, asked.command, MAX_INTEGER))
+    assert logged._replace(command=b"") == step
+    assert decode_command(logged.command) == asked.command._replace(not_after=MAX_INTEGER)
+
+
+def test_the_longest_list_fits_the_log():
+    most = "|".join(f"{tag}={MAX_INTEGER}" for tag in (38, 44, 99, 111, 211))
+    order = f"11={'n' * 64}|55={'S' * 24}|54=1|40=P|18=a|836=1|{most}|432=22000101|7928=N|"
+    check_is_readable(
+        request_of(parse(f"35=E|66={'l' * 62}|69=OTOCO|73=3|{order * 3}".replace("|", "\x01")), "a" * 36, 1)
+    )
+
+
+@pytest.mark.parametrize("seed", seeds(40, quick=1))
+def test_the_engine_can_read_each_request_that_the_door_takes(seed):
+    """Otherwise the client would get no report."""
+    draw, taken = random.Random(seed), 0
+    numbers = ("0", "1", "-1", "2.5", "." + "1" * 18, "." + "1" * 19, str(MAX_INTEGER), str(MAX_INTEGER + 1))
+    values = dict.fromkeys(("38", "44", "99", "111", "152", "211"), numbers)
+    values |= {"54": "125", "40": "1234P", "59": "01346", "18": "6a", "7928": "NX", "836": "1", "55": ("A", "A/B", "é")}
+    values |= {"11": ("a b", "x" * 64, "x" * 65), "126": ("00010101-00:00:00", "99991231-00:00:00")}
+    for _ in range(1_000):
+        text = draw.choice((BUY, TRAIL, BRACKET, "35=G|11=b|41=a", "35=F|11=b|41=a", "35=q|11=q|530=1|55=A"))
+        fields = text.split("|")
+        for tag in draw.sample(list(values), draw.randint(1, 3)):
+            fields = [field for field in fields if not field.startswith(f"{tag}=") or draw.random() < 0.3]
+            fields.insert(draw.randint(1, len(fields)), f"{tag}={draw.choice(values[tag])}")
+        with contextlib.suppress(FieldError):
+            if not isinstance(asked := request("|".join(fields)), Refusal):
+                check_is_readable(asked)
+                taken += 1
+    assert taken > 100
 
 
 def test_faults_of_fields():

@@ -190,6 +190,14 @@ async def test_a_busy_node_makes_the_client_wait_and_refuses_only_what_is_late()
         await check(client, [BUY.format("h")], "150=8|103=8")
 
 
+async def test_requests_that_arrive_together_enter_in_their_order_if_the_intake_is_smaller():
+    async with Venue(make_config(intake_max_items=4)) as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        requests = [*(BUY.format(name) for name in "abcdefg"), "35=q|11=q|530=7", BUY.format("h")]
+        new = [f"11={name}|150=0" for name in "abcdefg"]
+        await check(client, requests, *new, *["150=4"] * 7, "35=r|533=7", "11=h|150=0")
+
+
 async def test_a_large_mass_cancel_is_sliced_and_counts_all_orders():
     async with Venue() as venue:
         terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
