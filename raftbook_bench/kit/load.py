@@ -401,7 +401,8 @@ def _binance_request(load: Load, number: int, symbol: str, command: NewOrder | C
 def _fix_request(number: int, symbol: str, command: NewOrder | CancelOrder | ReplaceOrder) -> bytes:
     """Without its header. A cancel or replace names its order by the first ClOrdID."""
     document = as_document(command)
-    fields = {"38": document.get("quantity"), "44": document.get("price"), "55": symbol, "60": _TRANSACT_TIME}
+    fields: dict[str, Any] = {"38": document.get("quantity"), "44": document.get("price")}
+    fields |= {"55": symbol, "60": _TRANSACT_TIME}
     if isinstance(command, NewOrder):
         words = ("54", SIDES, command.side), ("40", ORDER_TYPES, command.order_type)
         for tag, meanings, meant in (*words, ("59", TIMES_IN_FORCE, command.time_in_force)):

@@ -28,7 +28,7 @@ ALICE = ("alice", "RAFTBOOK")
 
 def create(node: MemoryNode, *accounts: str) -> None:
     for account in accounts:
-        node.enter_for_session(account, SessionLogon(account, None, SessionType.TRADING, 0, node.origin, 0), None)
+        node.enter_for_session(account, [(SessionLogon(account, None, SessionType.TRADING, 0, node.origin, 0), None)])
     node.cluster_nodes.run()
 
 
