@@ -121,7 +121,10 @@ class ClientConnection(asyncio.Protocol):
         if not unwritten_bytes or unwritten_bytes != self._unwritten_bytes:
             self._unwritten_bytes, self._unwritten_since = unwritten_bytes, now_s
         elif now_s - self._unwritten_since >= self.limits.write_timeout_s:
-            self.transport.abort()
+            self.cut_for_not_reading()
+
+    def cut_for_not_reading(self) -> None:
+        self.transport.abort()
 
     def leave(self) -> None:
         """The server shuts down: tell the client, and finish what it has asked for."""

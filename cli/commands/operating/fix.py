@@ -43,6 +43,8 @@ def password(
     except InvalidKeyError as error:
         raise WrongUsageError(str(error)) from error
     _check_names(sender, target)
+    if sender.startswith("RAFTBOOK") and not target.startswith("RAFTBOOK"):
+        tell(f"the CompIDs seem to be swapped; did you mean `raftbook fix password {target} {sender}`?")
     signature = sign(key.secret, fix_text_to_sign(sender, target))
     if output is OutputFormat.JSON:
         print_json({"sender": sender, "target": target, "username": key.key_id, "password": signature})

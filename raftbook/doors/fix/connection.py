@@ -103,6 +103,9 @@ class FixConnection(ClientConnection):
         super().resume_writing()
         self.wake()
 
+    def cut_for_not_reading(self) -> None:
+        self.cut(f"the client has read nothing for {self.limits.write_timeout_s:g} s (write_timeout_s)")
+
     def leave(self) -> None:
         self.cut("the node stops")
 
@@ -174,5 +177,4 @@ class FixConnection(ClientConnection):
         return self.bodies.take(more_bytes) if more_bytes > 0 else None
 
     def _names(self) -> dict[str, object]:
-        logon = self.logon
-        return {"client": self.client} | ({} if logon is None else {"sender": logon.sender, "target": logon.target})
+        return {"client": self.client, **self.session.names}

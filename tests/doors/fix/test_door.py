@@ -110,6 +110,24 @@ async def test_a_refused_logon_that_continues_a_session_is_only_logged_and_witho
         assert venue.node.state.exchange.sessions.records() == []
 
 
+async def test_the_log_says_who_was_refused_and_what_to_check():
+    async with Venue() as venue:
+        misnamed, browser = await venue.connect(target="WRONG"), await venue.connect()
+        misnamed.number = 6
+        with capture_logs() as lines:
+            browser.writer.write(b"GET / HTTP/1.1\r\n\r\n")
+            assert (await browser.next(), await misnamed.ask("35=A|108=9")) == ("", [])
+        reasons = {(line.get("sender"), line.get("target")): line["reason"] for line in lines}
+        assert "tag 56 must be RAFTBOOK" in reasons["alice", "WRONG"]
+        assert "check that the client speaks FIX" in reasons[None, None]
+
+
+def test_the_password_for_swapped_comp_ids_comes_with_a_warning():
+    for names, is_swapped in ((["RAFTBOOK-DC", "bob"], True), (["bob", "RAFTBOOK-DC"], False)):
+        result = CliRunner().invoke(app, ["fix", "password", *names], env={"RAFTBOOK_API_KEY": format_key(BOB)})
+        assert ("`raftbook fix password bob RAFTBOOK-DC`" in result.stderr) == is_swapped
+
+
 def login(key, sender="alice", target="RAFTBOOK-MD") -> str:
     arguments = ["fix", "password", sender, target, "--output", "json"]
     told = json.loads(CliRunner().invoke(app, arguments, env={"RAFTBOOK_API_KEY": format_key(key)}).stdout)
@@ -167,8 +185,10 @@ async def test_clients_that_misbehave_disturb_nobody():
             deaf.send("35=1|112=" + "x" * 250)
         await asyncio.sleep(0.5)
         assert 0 < venue.server.figures().held_body_bytes < 400_000
-        await asyncio.sleep(2)
+        with capture_logs() as lines:
+            await asyncio.sleep(2)
         assert venue.server.figures()[:2] == (1, 0)
+        assert "the client has read nothing for 1 s" in str(lines)
         slow = await venue.log_on("slow")
         await slow.ask(*(BOOK.format(f"{number:250}", 0) for number in range(60)))
         slow.writer.transport.pause_reading()

@@ -148,6 +148,11 @@ class Session:
         return self._state == _CLOSED
 
     @property
+    def names(self) -> dict[str, str]:
+        """The CompIDs of the Logon, also of a refused one."""
+        return {"sender": self._sender, "target": self._target} if self._sender else {}
+
+    @property
     def wants_input(self) -> bool:
         return self._reader.unread_bytes < MAX_MESSAGE_BYTES
 
@@ -358,8 +363,10 @@ class Session:
         try:
             message = self._held = self._held or self._next_message()
         except (GarbledError, TooLongError) as error:
-            if self._state == _NEW or isinstance(error, TooLongError):
+            if isinstance(error, TooLongError):
                 self.close(str(error))
+            elif self._state == _NEW:
+                self.close(f"{error}; check that the client speaks FIX, and uses TLS only if the node does")
             else:
                 self.notes.append(f"bytes were ignored: {error}")
             return True
