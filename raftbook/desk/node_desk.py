@@ -35,7 +35,7 @@ from raftbook.security.hmac_secrets import read_master
 from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionRequest, SessionStep
 from raftbook.vocabulary.events import OrderEvent, SessionRejection
 from raftbook.vocabulary.execution import Report
-from raftbook.vocabulary.types import NEWEST_LEVEL, Role, SessionAction
+from raftbook.vocabulary.types import NEWEST_LEVEL, Reason, Role, SessionAction
 
 _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
 """Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
@@ -145,12 +145,14 @@ class NodeDesk(Desk):
     def writer(self, caller: Caller) -> ReportWriter:
         return ReportWriter(self._service.state.exchange.instruments, caller)
 
-    async def control_session(self, caller: Caller, session_id: int, action: SessionAction) -> None:
+    async def control_session(
+        self, caller: Caller, session_id: int, action: SessionAction, *, refuses_loss: bool
+    ) -> None:
         """Returns when it is done. Raises OutcomeUnknownError, or another error if nothing was done."""
         caller.check_current()
         caller.check_role(Role.ADMIN)
         service = self._service
-        command = SessionControl(session_id, action, service.log_time_now + _CONTROL_S * 10**9)
+        command = SessionControl(session_id, action, refuses_loss, service.log_time_now + _CONTROL_S * 10**9)
         sequence = service.enter_for_session("", [(command, None)])
         execution = None
         with contextlib.suppress(NotHeldError):
@@ -160,7 +162,10 @@ class NodeDesk(Desk):
                 "nobody has confirmed it in time; GET /v1/fix/sessions lists the session as it is"
             )
         if isinstance(event := execution.events[-1], SessionRejection):
-            raise ProblemError(409, event.reason.value, "the command came too late, and nothing was done; try again")
+            why = (
+                "the command came too late" if event.reason is Reason.SUBMISSION_EXPIRED else "the session has changed"
+            )
+            raise ProblemError(409, event.reason.value, f"{why}, and nothing was done; try again")
 
 
 class NodeVisit(Visit):

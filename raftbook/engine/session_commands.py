@@ -143,7 +143,9 @@ def _refusal_of_logon(
         if session is None or not session.is_held_by(command.origin, command.ticket):
             return Reason.STALE_CONNECTION
         return None if session.outbox.allows(command.next_outgoing) else Reason.WRONG_NUMBER
-    return Reason.TOO_MANY_SESSIONS if session is None and not sessions.has_room_for(command.account) else None
+    if session is None:
+        return None if sessions.has_room_for(command.account) else Reason.TOO_MANY_SESSIONS
+    return Reason.WRONG_NUMBER if session.awaits_reset and not command.resets else None
 
 
 def _mark(state: State, sessions: Sessions, session: Session, command: SessionMark) -> None:
@@ -171,6 +173,9 @@ def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
         return
     if session is None:
         _reject(state, Reason.UNKNOWN_SESSION)
+        return
+    if command.refuses_loss and any(session.risks_of(command.action)):
+        _reject(state, Reason.REPORTS_AT_RISK)
         return
     if session.connected_at is not None:
         _end_connection(state, sessions, session, None, False)

@@ -595,10 +595,14 @@ class SessionLogoff(NamedTuple):
 
 
 class SessionControl(NamedTuple):
-    """An administrator ends the connection of a session, and may also reset or forget the session."""
+    """An administrator ends the connection of a session, and may also reset or forget the session.
+
+    With `refuses_loss`, a reset or a `forget` is refused if the client could miss reports.
+    """
 
     session_id: Count
     action: SessionAction
+    refuses_loss: bool = False
     not_after: Time | None = None
 
 

@@ -463,6 +463,7 @@ class Reason(StrEnum):
     STALE_CONNECTION = "stale_connection"
     WRONG_NUMBER = "wrong_number"
     TOO_MANY_SESSIONS = "too_many_sessions"
+    REPORTS_AT_RISK = "reports_at_risk"
     # Ends of orders.
     REQUESTED = "requested"
     IOC = "ioc"

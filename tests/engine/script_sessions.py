@@ -5,7 +5,7 @@ logon alice[@desk2] seen=0 [drop_copy] [reset] [cancel] [at=n2.1] [ticket=1] [ou
 1.3 in=2 refusal TEXT
 1.3 in=2 mark reports|own out=5
 1.3 logoff [in=2] [out=5] [orderly]
-session 1 end|reset|forget [not_after=60]
+session 1 end|reset|forget [refuses_loss] [not_after=60]
 outbox 1                                 shows the reports that are kept, with their outgoing numbers
 """
 
@@ -46,7 +46,7 @@ def parse_logged(line: str) -> LoggedCommand:
         flags = {FLAGS[word]: True for word in words if word != "drop_copy"}
         return SessionLogon(account, suffix or None, session_type, **{"origin": "n1.1", "ticket": 0, **flags, **named})
     if first == "session":
-        return SessionControl(int(words[0]), SessionAction[words[1].upper()], **named)
+        return SessionControl(int(words[0]), SessionAction[words[1].upper()], "refuses_loss" in words, **named)
     connection = [int(number) for number in first.split(".")]
     match words:
         case []:

@@ -116,7 +116,8 @@ class SessionFlow:
         if kind == "refusal":
             return SessionRefusal(*self._connection(session), f"refusal\x01{self._count}")
         if kind == "control":
-            return SessionControl(self._connection(session)[0], numbers.choice([*SessionAction]), not_after)
+            action = numbers.choice([*SessionAction])
+            return SessionControl(self._connection(session)[0], action, self._now_and_then(0.5), not_after)
         if self._now_and_then(0.4):
             return SessionLogoff(*self._connection(session)[:2])
         return SessionLogoff(*self._connection(session), self._next_outgoing(session), self._now_and_then(0.5))

@@ -57,7 +57,7 @@ def test_the_bytes_of_the_commands_never_change():
         [1, 103, 1, 1, 4, "no such side"],
         [1, 104, 1, 1, 4, 2, True],
         [1, 105, 1, 1, 5, 4, True],
-        [1, 106, 1, 2, None],
+        [1, 106, 1, 2, False, None],
     ]
 
 

@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import final
+from typing import NamedTuple, final
 
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.vocabulary.records import SessionRecord
-from raftbook.vocabulary.types import SessionType
+from raftbook.vocabulary.types import SessionAction, SessionType
+
+
+class Risks(NamedTuple):
+    """Why an action may cost a client reports. FIX has no receipts, so a report that was sent counts too."""
+
+    is_connected: bool = False
+    sent_reports: int = 0
+    waiting_reports: int = 0
+    open_orders: int = 0
 
 
 @final
@@ -62,6 +71,20 @@ class Session:
     def is_held_by(self, origin: str, ticket: int) -> bool:
         """Whether this socket of this node has the connection."""
         return self.connected_at == origin and self.ticket == ticket
+
+    @property
+    def awaits_reset(self) -> bool:
+        """Whether an administrator has reset it, and its client has not begun at 1 yet."""
+        return self.connected_at is None and self.ended_orderly and self.outbox.mark_number == 1
+
+    def risks_of(self, action: SessionAction) -> Risks:
+        if action == SessionAction.END:
+            return Risks()
+        outbox, forgets = self.outbox, action == SessionAction.FORGET
+        waiting = outbox.waiting_count if forgets or outbox.has_lost_waiting else 0
+        return Risks(
+            self.connected_at is not None, outbox.resendable_count, waiting, self.open_orders if forgets else 0
+        )
 
     def record(self) -> SessionRecord:
         """The session as it stands, for events and for people. O(1)."""

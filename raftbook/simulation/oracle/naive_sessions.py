@@ -79,6 +79,16 @@ class NaiveSession:
                 self.change(mark_report=self.record.mark_report + 1)
         self.change(mark_number=next_outgoing, sends_reports=sends_reports)
 
+    def is_at_risk(self, action: SessionAction) -> bool:
+        record = self.record
+        waiting = range(record.mark_report, len(self.reports) + 1)
+        has_sent = any(report > self.dropped for report in self.numbered.values())
+        if action is SessionAction.END:
+            return False
+        if record.connected_at is not None or has_sent or self.dropped in waiting:
+            return True
+        return action is SessionAction.FORGET and (len(waiting) > 0 or record.open_orders > 0)
+
     def reset(self) -> None:
         self.numbered.clear()
         self.change(mark_number=1, next_incoming=1, ended_orderly=True)
@@ -109,6 +119,7 @@ class NaiveSessions:
         refuse_unless(len(found) == 1, Reason.UNKNOWN_SESSION)
         session, record = found[0], found[0].record
         if isinstance(command, commands.SessionControl):
+            refuse_unless(not (command.refuses_loss and session.is_at_risk(command.action)), Reason.REPORTS_AT_RISK)
             self._control(session, command.action)
             return
         is_current = record.connected_at is not None and record.connection == command.connection
@@ -145,6 +156,9 @@ class NaiveSessions:
             self.sessions.append(session)
             self._drop_reports()
         else:
+            record = session.record
+            was_reset = (record.connected_at, record.ended_orderly, record.mark_number) == (None, True, 1)
+            refuse_unless(command.resets or not was_reset, Reason.WRONG_NUMBER)
             self._end_connection(session)
         if command.resets:
             session.reset()

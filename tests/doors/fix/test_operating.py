@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 
 import httpx
 import pytest
@@ -18,6 +19,7 @@ from raftbook.process.node_app import NodeApp
 from raftbook.vocabulary.commands import SessionLogon
 from raftbook.vocabulary.types import MOST_SESSIONS, SessionType, Side
 from tests.doors.fix.test_trading import BUY, check, expect, log_on
+from tests.support.fix_text import stamp
 from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ADMIN, ALICES_READER, config_with_keys, venue_of
 from tests.support.memory_node import MemoryNode, make_config
@@ -76,6 +78,54 @@ async def test_an_administrator_loses_no_report_by_mistake():
 
         await admin.forget_fix_session(*ALICE, accept_report_loss=True)
         assert (await admin.fix_sessions(), len(await admin.orders(account="alice"))) == ([], 1)
+
+
+async def test_what_happens_between_the_check_and_the_command_is_not_lost():
+    async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx.ASGITransport(venue.app)) as admin:
+        node = venue.node
+
+        async def after(meanwhile, call) -> str:
+            def enter(*arguments):
+                del node.enter_for_session
+                meanwhile()
+                return node.enter_for_session(*arguments)
+
+            node.enter_for_session = enter
+            problem = await refusal(call)
+            return f"{problem.code}: {problem.detail}"
+
+        await check(await log_on(venue, sender="buy", target="RAFTBOOK-DC"), ["35=5"], "35=A", "35=5")
+        told = await after(lambda: venue.order(Side.BUY, 100, 1), admin.forget_fix_session("buy", "RAFTBOOK-DC"))
+        assert told.startswith("reports_at_risk: the session has changed")
+        logon = SessionLogon("buy", None, SessionType.DROP_COPY, 2, node.origin, 0)
+        reset = admin.reset_fix_session("buy", "RAFTBOOK-DC")
+        assert await after(lambda: node.enter_for_session("buy", [(logon, None)]), reset) == told
+        (listed,) = await admin.fix_sessions()
+        assert (listed["node"], listed["waiting_reports"]) == ("n1", 1)
+
+
+async def test_a_client_that_keeps_its_old_numbers_loses_no_report_and_repeats_no_request():
+    async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx.ASGITransport(venue.app)) as admin:
+        mass_cancel = "35=q|11=q|530=7"
+        await check(await log_on(venue), [mass_cancel, BUY.format("a"), "35=5"], "35=A", "35=r", "150=0", "35=5")
+        venue.order(Side.SELL, 100, 1)
+        await admin.reset_fix_session(*ALICE, accept_report_loss=True)
+        late = SessionLogon("alice", None, SessionType.TRADING, 2, venue.node.origin, 0)  # It has not seen the reset.
+        venue.node.enter_for_session("alice", [(late, None)])
+        venue.node.cluster_nodes.run()
+        assert (await admin.fix_sessions())[0]["node"] is None
+        (logout,) = await (await log_on(venue, 5)).ask()
+        assert "log on with MsgSeqNum 1" in logout
+        client, old = await log_on(venue), f"{mass_cancel}|43=Y|122={stamp(time.time() - 60)}"
+        await check(client, [old + "|54=2"], "35=A", "150=F", "35=r|531=7")
+
+        await admin.forget_fix_session(*ALICE, accept_report_loss=True)
+        client = await log_on(venue, 2)
+        await expect(client, "35=A", "35=2|7=1")
+        client.number = 0
+        client.send(old)
+        await expect(client, "35=r|531=0")
+        assert len(await admin.orders(account="alice")) == 1
 
 
 async def test_what_is_not_done_is_never_reported_as_done():

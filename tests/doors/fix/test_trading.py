@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import time
+import weakref
 
 from raftbook.member.lost_connections import SILENT_REPORTS
 from raftbook.vocabulary.commands import NewOrder
@@ -220,6 +222,22 @@ async def test_a_report_that_is_no_longer_kept_is_never_skipped():
         logon, second = await (await log_on(venue, client.number)).ask()
         assert (logon[:4], "no longer kept" in logout, second) == ("35=A", True, logout)
         await check(await log_on(venue), ["35=AF|584=m|585=7"], "35=A", "150=I|11=c|14=1")
+
+
+async def test_a_connection_leaves_no_cycle():
+    gc.disable()
+    try:
+        async with Venue() as venue:
+            book = "35=V|262=a|263=1|264=0|267=1|269=0|146=1|55=ACME"
+            for target in ("RAFTBOOK", "RAFTBOOK-DC", "RAFTBOOK-MD"):
+                client = await venue.log_on(target=target)
+                await client.ask(BUY.format("a"), "35=G|11=b|41=a|44=0", "35=AF|584=m|585=7", "35=D", book)
+                (connection,) = map(weakref.ref, venue.server.server_state.connections)
+                client.writer.close()
+                await asyncio.sleep(1)
+                assert connection() is None, target
+    finally:
+        gc.enable()
 
 
 async def test_logons_that_the_cluster_cannot_take():

@@ -68,6 +68,8 @@ class LoggedSession:
         """The connection number that a logon names, until that is executed."""
         self._knows_incoming = False
         """Whether the log has, or will have, every request before the session's `next_incoming`."""
+        self._may_be_forgotten = False
+        """Whether the client continues a session of which the log has no message. It may resend executed requests."""
         self._answers_end: int | None = None
         """The message that is next waits for the reports before this one."""
         self._is_ending = self._has_logged_off = False
@@ -130,6 +132,9 @@ class LoggedSession:
         elif kept is None and not exchange.sessions.has_room_for(logon.account):
             limits = f"{MOST_SESSIONS} sessions, and an account {MOST_SESSIONS_OF_ACCOUNT}"
             self._refuse(f"the cluster may have {limits}; use the SenderCompID of one that exists")
+        elif kept is not None and kept.awaits_reset and logon.number != 1:
+            # Otherwise the client would ignore the waiting reports for their low numbers, and resend old requests.
+            self._refuse("an administrator has reset this session; log on with MsgSeqNum 1", logout_number=1)
         elif numbers is None and kept is not None and kept.connected_at and now.monotonic_s < waits_until_s:
             self.due_at_s = waits_until_s
         else:
@@ -141,9 +146,9 @@ class LoggedSession:
             socket = (self._log.origin, self._ticket)
             self._steps.add(SessionLogon(*self._name, self._seen, *socket, resets, cancels, next_outgoing))
 
-    def _refuse(self, reason: str) -> None:
+    def _refuse(self, reason: str, logout_number: int | None = None) -> None:
         self._asks_until_s = None
-        self._session.refuse(f"Logon refused: {reason}")
+        self._session.refuse(f"Logon refused: {reason}", logout_number=logout_number)
 
     def _conclude_logon(self, now: Now) -> None:
         """If the logon came too late, or another one came first, the next review asks again."""
@@ -160,6 +165,7 @@ class LoggedSession:
         else:
             session.accept(now, self, numbers, kept.next_incoming, awaits_resend=not kept.ended_orderly)
             self._knows_incoming = True
+            self._may_be_forgotten = kept.next_incoming == 1 and number > 1
 
     def _log_off(self, kept: KeptSession | None) -> None:
         session = self._session
@@ -219,7 +225,7 @@ class LoggedSession:
         self._accepted.mark(sends_reports=True)
 
     def _take_request(self, message: Message, kept: KeptSession, next_incoming: int) -> None:
-        request = request_of(message, kept.account, self._max_resent_age_s)
+        request = request_of(message, kept.account, self._max_resent_age_s, ages_cancels=self._may_be_forgotten)
         if not isinstance(request, OrderRequest):
             self.reject(request, next_incoming)
             return

@@ -152,8 +152,13 @@ class _RefusedError(Exception):
         self.reason = reason
 
 
-def request_of(message: Message, account: str, max_resent_age_s: float) -> OrderRequest | Refusal:
-    """For a message of ORDER_KINDS in a session of `account`. Commands have no `not_after`. Raises FieldError."""
+def request_of(
+    message: Message, account: str, max_resent_age_s: float, *, ages_cancels: bool = False
+) -> OrderRequest | Refusal:
+    """For a message of ORDER_KINDS in a session of `account`. Commands have no `not_after`. Raises FieldError.
+
+    A resent cancel or mass cancel can be too old only with `ages_cancels`.
+    """
     kind, parts = message.kind, [message]
     reference: str | None = None
     if kind == kinds.NEW_ORDER_LIST:
@@ -177,7 +182,7 @@ def request_of(message: Message, account: str, max_resent_age_s: float) -> Order
             request = OrderRequest(_cancel_all(message, named[0], account), named[0].client_order_id)
         else:
             request = _change(message, named[0], account)
-        if kind not in (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_MASS_CANCEL_REQUEST):
+        if ages_cancels or kind not in (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_MASS_CANCEL_REQUEST):
             _check_age(message, max_resent_age_s)
     except _RefusedError as error:
         return Refusal(kind, named, reference, error.reason, str(error))

@@ -88,13 +88,15 @@ class FixSessionHandlers(Handlers):
         await self._desk.catch_up(None, is_linearizable=True, wait_s=READ_WAIT_S)  # The checks need the latest state.
         session = self._find(query["sender"], query["target"])
         name = " ".join(self._names(session))
-        if action is SessionAction.END:
-            if session.connected_at is None:
-                raise ProblemError(409, "not_connected", f"{name} has no connection, so there is nothing to end")
-        elif query["accept_report_loss"] not in TRUE and (risks := _risks(session, action)):
+        if action is SessionAction.END and session.connected_at is None:
+            raise ProblemError(409, "not_connected", f"{name} has no connection, so there is nothing to end")
+        refuses_loss = action is not SessionAction.END and query["accept_report_loss"] not in TRUE
+        if refuses_loss and (risks := _risks(session, action)):
             detail = f"the client of {name} could miss reports: {'; '.join(risks)}. Nothing was done"
             raise ProblemError(409, "reports_at_risk", f"{detail}. To {action.label} it anyway, set accept_report_loss")
-        await self._desk.control_session(caller_of(request.scope), session.session_id, action)
+        await self._desk.control_session(
+            caller_of(request.scope), session.session_id, action, refuses_loss=refuses_loss
+        )
         state = self._reads.state
         return Answer(self._document(state.exchange.sessions.get(session.session_id) or session), state.index)
 
@@ -158,18 +160,14 @@ def _node_of(session: Session) -> str | None:
 
 
 def _risks(session: Session, action: SessionAction) -> list[str]:
-    """Why a reset, or forgetting the session, may cost its client reports. FIX has no receipts, not even a Logout."""
-    outbox, forgets = session.outbox, action is SessionAction.FORGET
-    risks = (
-        (session.connected_at is not None, f"it is connected to {_node_of(session)}"),
-        (outbox.resendable_count > 0, f"{_counted(outbox.resendable_count, 'sent report')} could not be resent"),
-        (
-            outbox.waiting_count > 0 and (forgets or outbox.has_lost_waiting),
-            f"{_counted(outbox.waiting_count, 'waiting report')} would be dropped",
-        ),
-        (forgets and session.open_orders > 0, f"{_counted(session.open_orders, 'open order')} would have no session"),
+    risks = session.risks_of(action)
+    told = (
+        f"it is connected to {_node_of(session)}",
+        f"{_counted(risks.sent_reports, 'sent report')} could not be resent",
+        f"{_counted(risks.waiting_reports, 'waiting report')} would be dropped",
+        f"{_counted(risks.open_orders, 'open order')} would have no session",
     )
-    return [words for applies, words in risks if applies]
+    return [words for risk, words in zip(risks, told, strict=True) if risk]
 
 
 def _counted(count: int, noun: str) -> str:

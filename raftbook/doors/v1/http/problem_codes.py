@@ -29,7 +29,13 @@ _OF_CANCELED_ORDERS: Final = frozenset(
 )
 """Reasons of events. They never refuse a command."""
 
-_OF_SESSIONS: Final = (Reason.UNKNOWN_SESSION, Reason.STALE_CONNECTION, Reason.WRONG_NUMBER, Reason.TOO_MANY_SESSIONS)
+_OF_SESSIONS: Final = (
+    Reason.UNKNOWN_SESSION,
+    Reason.STALE_CONNECTION,
+    Reason.WRONG_NUMBER,
+    Reason.TOO_MANY_SESSIONS,
+    Reason.REPORTS_AT_RISK,
+)
 """They refuse only commands that nodes make."""
 
 REFUSALS: Final = tuple(one.value for one in Reason if one not in _OF_CANCELED_ORDERS and one not in _OF_SESSIONS)
