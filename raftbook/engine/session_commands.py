@@ -80,11 +80,11 @@ def execute_for_session(state: State, sessions: Sessions, command: SessionComman
     elif isinstance(command, SessionRefusal):
         session.next_incoming = max(session.next_incoming, command.next_incoming)
         sessions.add_note(state.journal, session, command.note)
-        _tell(state, sessions, session, SESSION_CHANGED)
+        _tell(state, session, SESSION_CHANGED)
     elif isinstance(command, SessionLogoff):
         _logoff(state, sessions, session, command)
     else:
-        _mark(state, sessions, session, command)
+        _mark(state, session, command)
     return None
 
 
@@ -101,9 +101,8 @@ def _reject(state: State, reason: Reason) -> None:
     state.journal.changed(SESSION_REJECTED, reason)
 
 
-def _tell(state: State, sessions: Sessions, session: Session, kind: int) -> None:
+def _tell(state: State, session: Session, kind: int) -> None:
     state.journal.changed(kind, session.record())
-    sessions.note_change(state.journal, session)
 
 
 # Connections.
@@ -129,7 +128,7 @@ def _logon(state: State, sessions: Sessions, command: SessionLogon) -> None:
     session.ticket = command.ticket
     session.cancel_on_disconnect = command.cancel_on_disconnect
     sessions.note_idleness(state.journal, session)
-    _tell(state, sessions, session, SESSION_CHANGED)
+    _tell(state, session, SESSION_CHANGED)
 
 
 def _refusal_of_logon(
@@ -148,13 +147,13 @@ def _refusal_of_logon(
     return Reason.WRONG_NUMBER if session.awaits_reset and not command.resets else None
 
 
-def _mark(state: State, sessions: Sessions, session: Session, command: SessionMark) -> None:
+def _mark(state: State, session: Session, command: SessionMark) -> None:
     if not session.outbox.allows(command.next_outgoing):
         _reject(state, Reason.WRONG_NUMBER)
         return
     session.next_incoming = max(session.next_incoming, command.next_incoming)
     session.outbox.mark(command.next_outgoing, command.sends_reports)
-    _tell(state, sessions, session, SESSION_CHANGED)
+    _tell(state, session, SESSION_CHANGED)
 
 
 def _logoff(state: State, sessions: Sessions, session: Session, command: SessionLogoff) -> None:
@@ -163,7 +162,7 @@ def _logoff(state: State, sessions: Sessions, session: Session, command: Session
         return
     session.next_incoming = max(session.next_incoming, command.next_incoming or 1)
     _end_connection(state, sessions, session, command.next_outgoing, command.is_orderly)
-    _tell(state, sessions, session, SESSION_CHANGED)
+    _tell(state, session, SESSION_CHANGED)
 
 
 def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
@@ -184,7 +183,7 @@ def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
         return
     if command.action == SessionAction.RESET:
         session.reset()
-    _tell(state, sessions, session, SESSION_CHANGED)
+    _tell(state, session, SESSION_CHANGED)
 
 
 def _end_connection(
@@ -206,7 +205,7 @@ def _end_connection(
 
 def _forget(state: State, sessions: Sessions, session: Session) -> None:
     sessions.remove(state, session)
-    _tell(state, sessions, session, SESSION_FORGOTTEN)
+    _tell(state, session, SESSION_FORGOTTEN)
 
 
 # Requests.

@@ -50,11 +50,7 @@ class SideBySide:
 
     def apply_entry(self, entry: Entry) -> list[Execution]:
         index = self.exchange.log_index + 1
-        before = {record.session_id: record for record in self.exchange.sessions.records()}
         executions = without_words(self.exchange.apply(index, entry))
-        after = {record.session_id: record for record in self.exchange.sessions.records()}
-        changed = {one for one in before | after if before.get(one) != after.get(one)}
-        assert changed <= set(self.exchange.sessions.changed_by(index)), "a door would miss a change of its session"
         expected = self.naive.apply(index, entry)
         assert executions == expected, difference(executions, expected)
         # The encoding tells apart what Python holds to be equal, as 1 and True.

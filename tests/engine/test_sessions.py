@@ -141,10 +141,6 @@ def test_a_door_finds_sessions_and_orders_by_their_names():
     assert (trading.is_held_by("n1.1", 0), trading.is_held_by("n1.1", 1)) == (True, False)
     assert [sessions.order_id_of(one, name) for one in (trading, copy) for name in "acx"] == [1, 1, None] * 2
     assert (sessions.name_of("alice", 1), sessions.name_of("bob", 2)) == ("c", None)
-    assert sessions.changed_by(1) == [1, 2]
-    apply(exchange, "1.1 in=6 refusal no")
-    apply(exchange, "bob buy 1 A @ 1 id=y")
-    assert (sessions.changed_by(2), sessions.changed_by(3)) == ([1], [])
 
 
 def test_a_request_has_the_events_of_its_command_so_the_history_has_the_same_items():

@@ -49,8 +49,6 @@ class Sessions(Observer):
     __slots__ = (
         "_asker",
         "_canceled_before",
-        "_changed",
-        "_changed_at",
         "_command",
         "_name",
         "_out",
@@ -78,9 +76,7 @@ class Sessions(Observer):
         self._name: str | None = None
         self.to_rename: int = NONE
         """The order that gets the name of the request with its next event."""
-        # These are not part of the state.
-        self._changed: dict[int, None] = {}
-        self._changed_at = 0
+        # This is not part of the state.
         self._out = BytesWriter()
 
     # What doors and `cluster status` read.
@@ -103,10 +99,6 @@ class Sessions(Observer):
     def records(self) -> list[SessionRecord]:
         """All sessions, by id. O(sessions)."""
         return [session.record() for session in self.by_id.values()]
-
-    def changed_by(self, log_index: int) -> list[int]:
-        """The ids of the sessions that this entry changed, gave a report, or forgot. Ask before the next entry."""
-        return list(self._changed) if log_index == self._changed_at else []
 
     def name_of(self, account: str, order_id: int) -> str | None:
         """The current name of the account's order. None if no session remembers it: its client order id applies."""
@@ -168,12 +160,6 @@ class Sessions(Observer):
     def find_forget_time(self) -> None:
         times = [forget_time(session) for session in self.by_id.values()]
         self.forget_at = min([time for time in times if time is not None], default=None)
-
-    def note_change(self, journal: Journal, session: Session) -> None:
-        if self._changed_at != journal.log_index:
-            self._changed_at = journal.log_index
-            self._changed.clear()
-        self._changed[session.session_id] = None
 
     # Reports.
 
@@ -244,31 +230,31 @@ class Sessions(Observer):
         for session in of_account:
             if session is owner or session.is_drop_copy:
                 report = report or self._write(journal, kind, order, [name, *after_name])
-                self._deliver(journal, session, report)
+                self._deliver(session, report)
 
     def repeated(self, journal: Journal, order: Order) -> None:
         if self._asker is not None:
             name = self.name_of(order.account.name, order.order_id) or order.client_order_id.decode()
             fields: list[object] = [name, None, None, None, None, None, True]
-            self._deliver(journal, self._asker, self._write(journal, ORDER_ACCEPTED, order, fields))
+            self._deliver(self._asker, self._write(journal, ORDER_ACCEPTED, order, fields))
 
     def refused(
         self, journal: Journal, kind: int, reason: Reason, detail: str | None, order: Order | bytes | None, again: bool
     ) -> None:
         if self._asker is not None:
             fields: list[object] = [self._name, None, reason, None, self._command, detail, again]
-            self._deliver(journal, self._asker, self._write(journal, kind, order, fields))
+            self._deliver(self._asker, self._write(journal, kind, order, fields))
 
     def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
         if self._asker is not None:
             count = min(canceled_count + self._canceled_before, MAX_INTEGER)
             fields: list[object] = [self._name, None, None, None, self._command, None, False, count]
-            self._deliver(journal, self._asker, self._write(journal, MASS_CANCELED, None, fields))
+            self._deliver(self._asker, self._write(journal, MASS_CANCELED, None, fields))
 
     def add_note(self, journal: Journal, session: Session, note: str) -> None:
         """Add the report of a refusal that a node has decided on. Its event follows, and counts the report."""
         fields: list[object] = [None, None, None, None, None, None, False, None, note]
-        self._deliver(journal, session, self._write(journal, SESSION_CHANGED, None, fields, events_ahead=1))
+        self._deliver(session, self._write(journal, SESSION_CHANGED, None, fields, events_ahead=1))
 
     def _write(
         self, journal: Journal, kind: int, order: Order | bytes | None, later: list[object], events_ahead: int = 0
@@ -288,8 +274,7 @@ class Sessions(Observer):
         out.write(encode_plain(later)[1:])
         return out.getvalue()
 
-    def _deliver(self, journal: Journal, session: Session, report: bytes) -> None:
+    def _deliver(self, session: Session, report: bytes) -> None:
         session.outbox.reports.append(report)
         if len(session.outbox.reports) > self.most_reports:
             session.keep_at_most(self.most_reports)
-        self.note_change(journal, session)
