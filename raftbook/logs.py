@@ -104,6 +104,7 @@ PROVOKED: Final = (
     "raftbook.server.server",
     "raftbook.server.http_protocol",
     "raftbook.server.websocket_protocol",
+    "raftbook.doors.fix.connection",
 )
 """Loggers of what clients do before they are known. A client that connects often must not fill the disk."""
 

@@ -17,6 +17,7 @@ from raftbook.errors import ConfigError
 from raftbook.logs import PROVOKED, LogLimit, configure_logs
 from raftbook.security.signing import ApiKey, format_key
 from raftbook.vocabulary.types import Role
+from tests.support.fix_venue import Venue
 from tests.support.raw_http import answer_to, serving
 
 
@@ -224,3 +225,19 @@ async def test_rubbish_of_clients_does_not_fill_the_log():
     structlog.get_logger("raftbook.node").warning("of the node itself")
     structlog.get_logger("raftbook.node").warning("of the node itself")
     assert [line["event"] for line in lines(stream)[-2:]] == ["of the node itself"] * 2
+
+
+async def test_fix_clients_do_not_fill_the_disk_or_hide_a_refused_logon():
+    stream = io.StringIO()
+    configure_logs("n1", {}, stream)
+    logging.getLogger("raftbook.doors.fix.connection").filters[0]._clock = lambda: 0.0
+    async with Venue() as venue:
+        for first in ("35=0", "35=0", "35=A|108=0"):
+            await (await venue.connect()).ask(first)
+        for sender in ("alice", "bob"):
+            client = await venue.log_on(sender)
+            client.writer.write(b"8=FIX" * 100)
+            await client.ask("35=5")
+    events = [line["event"] for line in lines(stream)]
+    limited = ("FIX connection without logon", "FIX logon refused", "FIX client at fault")
+    assert [events.count(event) for event in (*limited, "FIX connection closed")] == [1, 1, 1, 2]

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 OF_SESSIONS: Final = (
     *("session_changed", "session_forgotten", "order_canceled: disconnected"),
     *(f"session_rejected: {reason}" for reason in ("unknown_session", "stale_connection", "wrong_number")),
+    "session_rejected: reports_at_risk",
 )
 """What `SideBySide.reached` has after a few lives."""
 

@@ -121,8 +121,9 @@ class FixConnection(ClientConnection):
         if service is not None:
             service.review()
             self.state.run(service.close())
-        log = _log.warning if service is None else _log.info
-        log("FIX connection closed", reason=self.session.end_reason, **self._names())
+        else:  # Two events, so that a port scan does not hide a refusal behind the limit of the log.
+            event = "FIX logon refused" if self.session.has_refused_logon else "FIX connection without logon"
+            _log.warning(event, reason=self.session.end_reason, **self._names())
 
     # Polling.
 

@@ -105,6 +105,9 @@ class FixDoor:
         self._connections.discard(connection)
         self._figures.refused_logons += connection.session.has_refused_logon
         logon = connection.logon
+        if logon is not None and connection.service is not None:
+            names = {"client": connection.client, "sender": logon.sender, "target": logon.target}
+            _log.info("FIX connection closed", reason=connection.session.end_reason, **names)
         if logon is not None and self._logged_on.get((logon.sender, logon.target)) is connection:
             del self._logged_on[logon.sender, logon.target]
             self._figures.connections[logon.purpose] -= 1
