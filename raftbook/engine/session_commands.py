@@ -6,7 +6,7 @@ stops a node that was frozen or cut off, and commands that still waited in an in
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.list_commands import new_list, requests_of
 from raftbook.engine.order_commands import (
@@ -338,14 +338,11 @@ def _other_field(command: SessionRequest, order: Order) -> str | None:
         return "type"
     if command.time_in_force is not None and int(command.time_in_force) != order.time_in_force:
         return "time in force"
-    if command.post_only is None and command.self_trade_prevention is None and command.trailing_percent is None:
-        return None
-    terms: Any = order.state()
-    if command.post_only is not None and command.post_only != terms.post_only:
+    if command.post_only is not None and command.post_only != order.post_only:
         return "post-only flag"
-    if command.self_trade_prevention is not None and command.self_trade_prevention != terms.self_trade_prevention:
+    if command.self_trade_prevention is not None and int(command.self_trade_prevention) != order.self_trade_prevention:
         return "self-trade prevention"
-    wanted, percent = command.trailing_percent, terms.trailing_percent
-    if wanted is not None and (percent is None or wanted.in_lowest_terms() != percent.in_lowest_terms()):
+    percent = None if order.tail is None else order.tail.fields.get("trailing_percent")
+    if command.trailing_percent is not None and command.trailing_percent.in_lowest_terms() != percent:
         return "trailing percent"
     return None
