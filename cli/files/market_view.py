@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from cli.display.errors import WrongUsageError
 from cli.files.matcher import execute
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.state.listing import Fees
+from raftbook.engine.instrument.listing import Fees
 from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.json_format import command_from_fields

@@ -7,7 +7,7 @@ fields than its type; the client keeps them.
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Literal, NotRequired, TypeAlias, TypedDict
+from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
 from raftbook.client.arguments import NumberLike
 
@@ -93,7 +93,7 @@ TimeInForceName: TypeAlias = Literal["gtc", "ioc", "fok", "day", "gtd"]
 
 OrderStatusName: TypeAlias = Literal["open", "filled", "canceled", "rejected", "expired", "untriggered", "inactive"]
 
-TradingStatusName: TypeAlias = Literal["trading", "halted", "closed", "auction"]
+TradingStatusName: TypeAlias = Literal["trading", "halted", "closed", "auction", "ended"]
 
 RoleName: TypeAlias = Literal["read", "trade", "admin"]
 
@@ -137,6 +137,15 @@ EventName: TypeAlias = Literal[
     "session_changed",
     "session_forgotten",
     "session_rejected",
+    "schedule_changed",
+    "schedule_rejected",
+    "instrument_settled",
+    "position_settled",
+    "settle_rejected",
+    "limits_changed",
+    "limits_rejected",
+    "book_cleared",
+    "clear_rejected",
 ]
 
 
@@ -373,8 +382,32 @@ class OrderBook(TypedDict):
     indication: NotRequired[Indication]
 
 
+class Schedule(TypedDict):
+    """What the clock does to an instrument: the fields of `set_schedule`."""
+
+    time_zone: NotRequired[str]
+    days: NotRequired[list[Any]]
+    holidays: NotRequired[list[Any]]
+    phases: NotRequired[list[Any]]
+    volatility_auction_s: NotRequired[int]
+    end_time: NotRequired[int]
+    offsets: NotRequired[list[Any]]
+
+
+class NextStep(TypedDict):
+    """At `time`, the schedule changes the status of the instrument or uncrosses it. Then it has this `status`."""
+
+    time: int
+    status: TradingStatusName
+
+
 class Instrument(TypedDict):
-    """An instrument with its limits. `price_band` and `market_protection` are in percent."""
+    """An instrument with its limits. `price_band` and `market_protection` are in percent.
+
+    A contract has `floor_price` and `cap_price`. Its `open_interest` is the sum of the long positions.
+    `position_count` counts the accounts that have traded it and were not paid yet.
+    Feeds have no field after `status`.
+    """
 
     symbol: str
     price_decimals: int
@@ -395,7 +428,32 @@ class Instrument(TypedDict):
     fee_account: NotRequired[str]
     max_notional: NotRequired[str]
     fee_asset: NotRequired[str]
+    floor_price: NotRequired[str]
+    cap_price: NotRequired[str]
+    title: NotRequired[str]
     status: TradingStatusName
+    volatility_auction_since: NotRequired[int]
+    schedule: NotRequired[Schedule]
+    next_step: NotRequired[NextStep]
+    open_interest: NotRequired[str]
+    collateral: NotRequired[str]
+    position_count: NotRequired[int]
+    settlement_price: NotRequired[str]
+
+
+class Position(TypedDict):
+    """What an account has bought of a contract, less what it has sold.
+
+    The amounts are in the quote asset. It has `paid` its stakes and fees, less what it got back. `value` is what a
+    settlement at the last trade would pay, and `profit` is value - paid.
+    """
+
+    account: str
+    symbol: str
+    quantity: str
+    paid: str
+    value: str
+    profit: str
 
 
 class ApiKey(TypedDict):
@@ -695,6 +753,9 @@ class Event(TypedDict, total=False):
     fee_account: str
     max_notional: str
     fee_asset: str
+    floor_price: str
+    cap_price: str
+    title: str
     requested_status: str
     level: int
     imbalance_quantity: str
@@ -738,3 +799,11 @@ class Event(TypedDict, total=False):
     report_count: int
     open_orders: int
     idle_since: int
+    time_zone: str
+    days: list[Any]
+    holidays: list[Any]
+    phases: list[Any]
+    volatility_auction_s: int
+    end_time: int
+    offsets: list[Any]
+    profit: str

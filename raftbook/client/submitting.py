@@ -8,7 +8,7 @@ If a node fails while it handles a command, nobody knows whether the command was
 | `new_list` | the same, with the same `client_list_id` |
 | `cancel`, `add_instrument`, `add_asset` | is sent again, since twice has the same effect as once. If the first copy was executed, the answer is `unknown_order`, with the current state of the order, `instrument_exists` or `asset_exists`. A delayed copy of `add_asset` can undo a correction of the asset, until its `not_after` |
 | `deposit`, `withdraw`, `transfer` | is sent again with the same reference, which counts once |
-| `tick` | is sent again |
+| `tick`, `settle` | is sent again |
 | any other (`replace`, `cancel_all`, `set_status`, `uncross`, fees, credit, keys) | is not sent again: a delayed duplicate could run after the next command and undo it. OutcomeUnknownError says until when it may run |
 
 A command that a node refused to take (busy, draining, not caught up, disk full) was not taken, so it always goes to the

@@ -7,11 +7,14 @@ the same state and the same events, on any machine and in any year. Time is the 
 
 Each file imports only files that stand below it:
 
-    exchange.py                 executes an entry: expiries, commands, indications; and reads the state
+    exchange.py                 executes an entry: steps, expiries, commands, payouts, indications; and reads the state
     plain_calls.py              checks the arguments of `limit` and the like, and makes them the current command
     snapshot.py                 the state as plain values, and back
     invariants.py               what always holds, as a check of the whole state
-    trading_status.py           instruments, their fees and status, the end of an auction
+    money_invariants.py         what always holds of balances, holds and positions
+    contracts.py                `settle`, and paying the holders
+    schedules.py                `set_schedule`, and the steps that the clock takes
+    trading_status.py           instruments, their fees, limits and status, the end of an auction
     controls.py                 accounts that are blocked, and `cancel_after`
     funds.py                    commands about assets, transfers and credit
     api_keys.py                 commands about API keys
@@ -42,13 +45,17 @@ Each file imports only files that stand below it:
     state/registry.py           every order that is known, by its id, and the live ones by account
     state/closed_orders.py      orders that have ended, and how long they are known
     state/refused_orders.py     refused new orders, so that no copy of one is accepted later
+    state/timetable.py          the next step of each instrument, and the contracts that are to be paid
     state/expiry.py             which orders end at which moment of log time
     state/order_book.py         sides of price levels: O(1) to add, cancel and find the best
     state/trail.py              the stops that trail, by their best price
     state/ranks.py              the order of the levels of a side
     state/order.py              one order, its list, the queue at its price, and its account
-    state/listing.py            the units, assets and fees of an instrument
-    state/amounts.py            whether an amount fits 64 bits; refusals
+
+    instrument/calendar.py      a schedule as local time and phases
+    instrument/listing.py       the units, assets and fees of an instrument
+    instrument/contract.py      the positions in a contract, and what they hold
+    instrument/amounts.py       a balance; whether an amount fits 64 bits; refusals
 
 The way of a new order, which is the way through the code:
 
@@ -75,6 +82,7 @@ from raftbook.vocabulary.commands import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    ClearBook,
     Command,
     CreateKey,
     Deposit,
@@ -91,7 +99,10 @@ from raftbook.vocabulary.commands import (
     SetAccountStatus,
     SetCredit,
     SetFees,
+    SetLimits,
+    SetSchedule,
     SetStatus,
+    Settle,
     Tick,
     Transfer,
     Uncross,
@@ -101,6 +112,7 @@ from raftbook.vocabulary.events import (
     AccountEvent,
     AssetEvent,
     AuctionEvent,
+    BookCleared,
     Event,
     FeesEvent,
     Indication,
@@ -111,15 +123,28 @@ from raftbook.vocabulary.events import (
     NodeEvent,
     OrderEvent,
     OrderState,
+    PositionEvent,
     Rejection,
+    ScheduleEvent,
     SessionEvent,
     SessionRejection,
+    SettlementEvent,
     Ticked,
     Trade,
     TransferEvent,
 )
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, Instrument, KeyRecord, NodeRecord
+from raftbook.vocabulary.fields import Offset, Phase
+from raftbook.vocabulary.records import (
+    AccountRecord,
+    AssetRecord,
+    BalanceRecord,
+    Instrument,
+    KeyRecord,
+    NodeRecord,
+    PositionRecord,
+    Schedule,
+)
 from raftbook.vocabulary.types import (
     AccountStatus,
     EventKind,
@@ -138,6 +163,7 @@ from raftbook.vocabulary.types import (
     TradingStatus,
     TransferType,
     Trigger,
+    Weekday,
 )
 
 BUY: Final = Side.BUY
@@ -156,9 +182,11 @@ __all__ = [
     "AssetRecord",
     "AuctionEvent",
     "BalanceRecord",
+    "BookCleared",
     "CancelAfter",
     "CancelAll",
     "CancelOrder",
+    "ClearBook",
     "Command",
     "CreateKey",
     "Deposit",
@@ -184,12 +212,16 @@ __all__ = [
     "NodeEvent",
     "NodeRecord",
     "Number",
+    "Offset",
     "OrderEvent",
     "OrderState",
     "OrderStatus",
     "OrderType",
     "Outcome",
     "Peg",
+    "Phase",
+    "PositionEvent",
+    "PositionRecord",
     "PromoteNode",
     "RaiseLevel",
     "Reason",
@@ -199,13 +231,19 @@ __all__ = [
     "RevokeKey",
     "Role",
     "Run",
+    "Schedule",
+    "ScheduleEvent",
     "SelfTradePrevention",
     "SessionEvent",
     "SessionRejection",
     "SetAccountStatus",
     "SetCredit",
     "SetFees",
+    "SetLimits",
+    "SetSchedule",
     "SetStatus",
+    "Settle",
+    "SettlementEvent",
     "Side",
     "Tick",
     "Ticked",
@@ -217,6 +255,7 @@ __all__ = [
     "TransferType",
     "Trigger",
     "Uncross",
+    "Weekday",
     "Withdraw",
     "is_compiled",
 ]

@@ -5,18 +5,16 @@ Both cancel all orders of an account, in every instrument and whatever its tradi
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from raftbook.engine.order_commands import end_orders
 from raftbook.vocabulary.codes import ACCOUNT_CHANGED, BLOCKED, CANCELED
-from raftbook.vocabulary.types import MAX_INTEGER, Reason
+from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CancelAfter, SetAccountStatus
     from raftbook.vocabulary.records import AccountRecord
-
-_NS_PER_S: Final = 1_000_000_000
 
 
 def set_account_status(state: State, command: SetAccountStatus) -> None:
@@ -29,14 +27,14 @@ def set_account_status(state: State, command: SetAccountStatus) -> None:
 def cancel_after(state: State, command: CancelAfter) -> None:
     """O(log accounts)."""
     time: int = state.journal.time
-    cancel_at = min(time + command.timeout_s * _NS_PER_S, MAX_INTEGER) if command.timeout_s else None
+    cancel_at = min(time + command.timeout_s * SECOND_NS, MAX_INTEGER) if command.timeout_s else None
     _change(state, state.account_record(command.account)._replace(cancel_at=cancel_at))
 
 
-def cancel_due_accounts(state: State) -> None:
-    """Cancel the orders of the accounts whose time has come. That uses up their `cancel_after`."""
+def cancel_due_accounts(state: State, time: int) -> None:
+    """Cancel the orders of the accounts whose time is at most this. That uses up their `cancel_after`."""
     times = state.cancel_times
-    while times and times[0][0] <= state.journal.time:
+    while times and times[0][0] <= time:
         account = times[0][1]
         _cancel_orders(state, account, Reason.CANCEL_AFTER)
         _change(state, state.account_record(account)._replace(cancel_at=None))

@@ -6,40 +6,44 @@ is one that raises the feature level beyond what this release knows. An Assertio
 
 A program that uses the engine as a library can also make plain calls, such as `limit`. Each is an entry of one command.
 
-Orders expire before the first command of the entry is executed. The indications of auctions come last: all commands of
-an entry have the same log time, so an auction has one indication for it.
+Schedules take their steps and orders expire before the first command of the entry is executed. Settled contracts are
+paid after the last. The indications of auctions come at the end: all commands of an entry have the same log time, so an
+auction has one indication for it.
 """
 
 from __future__ import annotations
 
 from itertools import chain
-from operator import index
+from operator import attrgetter, index
 from typing import TYPE_CHECKING, Final, SupportsIndex
 from warnings import warn
 
 from mypy_extensions import mypyc_attr
 
 from raftbook.engine.api_keys import create_key, revoke_key
+from raftbook.engine.contracts import pay_holders, positions_in, settle
 from raftbook.engine.controls import cancel_after, cancel_due_accounts, set_account_status
 from raftbook.engine.funds import add_asset, set_credit, transfer
+from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.invariants import check_state
 from raftbook.engine.list_commands import judge_list, new_list, requests_of
 from raftbook.engine.nodes import add_node, promote_node, remove_node
 from raftbook.engine.order_commands import cancel_all, cancel_order, end_orders, judge_order, new_order, replace_order
 from raftbook.engine.plain_calls import Name, instrument_command, integer, set_cancel, set_new_order, set_replace
+from raftbook.engine.schedules import coming_steps, plan_touched, run_step, set_schedule
 from raftbook.engine.session_commands import execute_for_session, forget_idle_sessions
 from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.table import Sessions
 from raftbook.engine.snapshot import restore_into, take_snapshot
-from raftbook.engine.state.amounts import Refusal
 from raftbook.engine.state.order import Order, Terms
 from raftbook.engine.state.state import State
 from raftbook.engine.trading.auction import indication
-from raftbook.engine.trading_status import add_instrument, set_fees, set_status, uncross_auction
+from raftbook.engine.trading_status import add_instrument, clear_book, set_fees, set_limits, set_status, uncross_auction
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import HEAD_SIZES
 from raftbook.vocabulary.codes import (
+    AUCTION,
     CANCEL_ORDER,
     COMMAND_REJECTED,
     EXPIRED,
@@ -59,6 +63,7 @@ from raftbook.vocabulary.command_bytes import (
     fault_of_form,
     field_count,
     is_of_session,
+    no_word,
 )
 from raftbook.vocabulary.commands import (
     REFUSALS,
@@ -68,6 +73,7 @@ from raftbook.vocabulary.commands import (
     AddNode,
     CancelAfter,
     CancelAll,
+    ClearBook,
     Command,
     CreateKey,
     Deposit,
@@ -83,7 +89,10 @@ from raftbook.vocabulary.commands import (
     SetAccountStatus,
     SetCredit,
     SetFees,
+    SetLimits,
+    SetSchedule,
     SetStatus,
+    Settle,
     Tick,
     Transfer,
     Uncross,
@@ -101,10 +110,12 @@ from raftbook.vocabulary.types import (
     NEWEST_LEVEL,
     NO_ORIGIN,
     SESSIONS_LEVEL,
+    VENUE_LEVEL,
     OrderStatus,
     Reason,
     Side,
     TimeInForce,
+    TradingStatus,
 )
 
 if TYPE_CHECKING:
@@ -115,12 +126,12 @@ if TYPE_CHECKING:
     from raftbook.engine.state.outcome import Outcome
     from raftbook.vocabulary.commands import Entry
     from raftbook.vocabulary.events import Indication, OrderState
-    from raftbook.vocabulary.records import AssetRecord, BalanceRecord
+    from raftbook.vocabulary.records import AssetRecord, BalanceRecord, PositionRecord, Schedule
     from raftbook.vocabulary.snapshot_rows import PlainValue
-    from raftbook.vocabulary.types import TradingStatus
 
 _GTC: Final = TimeInForce.GTC
 _IOC: Final = TimeInForce.IOC
+_place: Final = attrgetter("place")
 
 
 def _order_id(order: Order | bytes) -> int:
@@ -167,6 +178,10 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     SetFees: set_fees,
     SetAccountStatus: set_account_status,
     CancelAfter: cancel_after,
+    SetSchedule: set_schedule,
+    Settle: settle,
+    SetLimits: set_limits,
+    ClearBook: clear_book,
 }
 """What carries out each command that is not about one order or a list."""
 
@@ -190,8 +205,9 @@ class Exchange(State):
         super().__init__(closed_orders_kept, most_keys, feature_level)
         self.sessions = Sessions()
 
-    # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. An argument
-    # that no node would take raises TypeError or ValueError, and nothing changes. A refusal is an outcome.
+    # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. A contract's
+    # prices count from its floor. An argument that
+    # no node would take raises TypeError or ValueError, and nothing changes. A refusal is an outcome.
 
     def add_instrument(
         self,
@@ -264,7 +280,7 @@ class Exchange(State):
         return self._end_call(self._execute_object(command))
 
     def advance_to(self, time: SupportsIndex) -> Outcome:
-        """Set the time, in nanoseconds. It never goes back. The outcome has the events of the orders that expire."""
+        """Set the time, in nanoseconds. It never goes back. The outcome has the events of steps and expiries."""
         self.journal.begin_call(integer("time", time, self.journal.time))
         self._expire()
         return self._end_call(None)
@@ -275,8 +291,8 @@ class Exchange(State):
         return self._end_call(self._execute(self.request.plain))
 
     def _end_call(self, order: Order | bytes | None) -> Outcome:
-        if self.journal.auctions:
-            self._indicate()
+        if self.timetable.is_used or self.journal.auctions:
+            self._after_commands()
         self._drop_idle_accounts()
         return self.journal.end_call(order)
 
@@ -344,17 +360,26 @@ class Exchange(State):
             self._end_without_command()
 
     def _expire(self) -> bool:
-        """End the orders whose time has come, and say whether anything was due. O(log live orders) for each."""
+        """Do what has become due, and say whether that had an event. O(log live orders) for each order that ends."""
         journal = self.journal
         if self.refused_orders.accounts:
             self.refused_orders.forget_expired(journal.time)
         next_expiry = self.next_expiry
         if next_expiry is None or next_expiry > journal.time:
             return False
-        end_orders(self, self.registry.expiries.due(journal.time), EXPIRED, Reason.EXPIRED)
-        cancel_due_accounts(self)
+        now: int = journal.time
+        while (step := self.timetable.first) is not None and step.time <= now:
+            journal.set_time(step.time)
+            self._end_orders_due(step.time - 1)
+            run_step(self, step)
+            journal.set_time(now)
+        self._end_orders_due(now)
         forget_idle_sessions(self, self.sessions)
-        return True
+        return journal.event_count > 0
+
+    def _end_orders_due(self, time: int) -> None:
+        end_orders(self, self.registry.expiries.due(time), EXPIRED, Reason.EXPIRED)
+        cancel_due_accounts(self, time)
 
     def _end_run(self, origin: str, executed_before: i64, count: i64) -> None:
         self.journal.end_run(origin, executed_before + 1, count)
@@ -365,7 +390,7 @@ class Exchange(State):
         self.journal.end_run(NO_ORIGIN, 0, 1)
 
     def _conclude(self) -> EntryResult:
-        if self.journal.auctions and self._indicate():
+        if (self.timetable.is_used or self.journal.auctions) and self._after_commands():
             self._end_without_command()
         self._drop_idle_accounts()
         return self.journal.end()
@@ -376,21 +401,28 @@ class Exchange(State):
             registry.drop_idle_accounts()
             self.request.forget_accounts()
 
-    def _indicate(self) -> bool:
-        """Tell what changed in the auctions, and say whether anything did.
+    def _after_commands(self) -> bool:
+        """Pay holders, tell what changed in the auctions, and plan the next steps. Says whether that had an event."""
+        before = self.journal.event_count
+        if self.timetable.is_used:
+            pay_holders(self)
+            plan_touched(self)
+        if self.journal.auctions:
+            self._indicate()
+        return self.journal.event_count != before
 
-        O(instruments), and O(levels that would trade) for each that changed.
-        """
+    def _indicate(self) -> None:
+        """O(instruments that the entry has touched), and O(levels that would trade) for each auction that changed."""
         journal = self.journal
-        before = journal.event_count
-        for symbol, book in self.books.items():
-            if symbol in journal.auctions and book.indicated_sequence != book.sequence:
-                latest = indication(book)
-                if latest != book.indication:
-                    book.indication = latest
-                    journal.auction_event(INDICATIVE_CHANGED, book, latest)
-                book.indicated_sequence = book.sequence
-        return journal.event_count != before
+        changed = [
+            book for book in journal.touched if book.phase == AUCTION and book.indicated_sequence != book.sequence
+        ]
+        for book in sorted(changed, key=_place):
+            latest = indication(book)
+            if latest != book.indication:
+                book.indication = latest
+                journal.auction_event(INDICATIVE_CHANGED, book, latest)
+            book.indicated_sequence = book.sequence
 
     def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> None:
         """Carry out the commands of a run, from number `first` on."""
@@ -442,6 +474,8 @@ class Exchange(State):
         if self.feature_level >= SESSIONS_LEVEL and is_of_session(request.raw, request.begin, request.end):
             return self._execute_for_session(request.raw[request.begin : request.end])
         command = request.command()
+        if self.feature_level < VENUE_LEVEL and getattr(command, "status", None) is TradingStatus.ENDED:
+            command = Malformed(no_word("status"))  # It came as an object.
         if isinstance(command, Malformed):
             self._execute_malformed(command)
             return None
@@ -474,15 +508,36 @@ class Exchange(State):
 
     @property
     def next_expiry(self) -> int | None:
-        """When next an order expires, a `cancel_after` is due or a session is forgotten (ns); None without any. O(1).
+        """When next something happens without a command (ns); None if nothing will. No entry is needed before. O(1).
 
-        No entry needs to be logged before.
+        An order expires, a `cancel_after` is due, a session is forgotten, a schedule takes a step, or holders are paid.
         """
-        next_expiry = self.registry.expiries.next_time
-        if not self.cancel_times and self.sessions.forget_at is None:
+        next_expiry, timetable = self.registry.expiries.next_time, self.timetable
+        if not self.cancel_times and self.sessions.forget_at is None and not timetable.is_used:
             return next_expiry
+        if timetable.unpaid:
+            return self.journal.time
         cancel_at = self.cancel_times[0][0] if self.cancel_times else None
-        return min([time for time in (next_expiry, cancel_at, self.sessions.forget_at) if time is not None])
+        step_at = None if timetable.first is None else timetable.first.time
+        times = [time for time in (next_expiry, cancel_at, self.sessions.forget_at, step_at) if time is not None]
+        return min(times) if times else None
+
+    def schedule(self, symbol: str) -> Schedule | None:
+        """KeyError for an unknown symbol."""
+        calendar = self.books[symbol].calendar
+        return None if calendar is None else calendar.schedule
+
+    def coming_steps(self, symbol: str) -> Iterator[tuple[int, TradingStatus]]:
+        """When the schedule will change the status or uncross, and the status afterwards, if no command comes.
+
+        Of batches, it has only the next one. It may go on for ever. No entry may be applied between two of them.
+        """
+        return coming_steps(self.books[symbol], self.journal.time)
+
+    def positions(self, account: str | None = None, symbol: str | None = None) -> list[PositionRecord]:
+        """Those of accounts that have traded a contract, also of zero, sorted by account and symbol. O(instruments)."""
+        books = [book for name, book in self.books.items() if symbol is None or name == symbol]
+        return sorted([position for book in books for position in positions_in(book, account)])
 
     @property
     def statuses(self) -> dict[str, TradingStatus]:

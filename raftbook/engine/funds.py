@@ -1,7 +1,8 @@
 """The commands that add assets, and that change balances without a trade.
 
-Over all accounts, the balances of an asset always add up to `came_in`: its deposits minus its withdrawals. Together
-with all credit limits, this fits 64 bits. So no balance can leave them, and no trade needs to check it.
+The balances of an asset and the collateral of its contracts always add up to `came_in`: its deposits minus its
+withdrawals. Together with all credit limits, this fits 64 bits.
+So no balance can leave them, and no trade needs to check it.
 
 A reference is known for TRANSFERS_KEPT_NS, whatever the load: a forgotten one would be paid again. So from feature
 level 4 on, when the memory for references is full, new transfers are refused until the oldest may be forgotten.
@@ -11,9 +12,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.amounts import Refusal, decimal_text
+from raftbook.engine.instrument.amounts import Balance, Refusal, decimal_text
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
-from raftbook.engine.state.listing import Balance
 from raftbook.vocabulary.codes import (
     ACCOUNT_CHANGED,
     ASSET_ADDED,

@@ -10,7 +10,9 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
+from raftbook.engine.money_invariants import broken, broken_by, check_money, require
 from raftbook.engine.nodes import addresses_of
+from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
 from raftbook.engine.state.order import Order, Tail, entered_in, number_in
 from raftbook.engine.state.order_book import Ladder
@@ -22,6 +24,7 @@ from raftbook.vocabulary.codes import (
     BUY,
     CANCELED,
     DAY,
+    ENDED,
     EXPIRED,
     FILLED,
     FOK,
@@ -33,7 +36,6 @@ from raftbook.vocabulary.codes import (
     OPEN,
     OTOCO,
     RECEIVED,
-    SELL,
     STOP,
     TRADING,
     UNTRIGGERED,
@@ -50,8 +52,10 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     MOST_NODES,
     MOST_VOTERS,
+    SECOND_NS,
     SPENT_INVITATIONS_LEVEL,
     TRANSFER_LIMIT_LEVEL,
+    VENUE_LEVEL,
     Number,
     Reason,
     Side,
@@ -61,8 +65,7 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.listing import Settlement
-    from raftbook.engine.state.order import Account, OrderList, PriceLevel
+    from raftbook.engine.state.order import PriceLevel
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.refused_orders import RefusedOrdersOfAccount
     from raftbook.engine.state.registry import OrderRegistry
@@ -73,8 +76,8 @@ if TYPE_CHECKING:
 def check_state(state: State) -> None:
     """Hold the whole state against every invariant. O(state)."""
     registry = state.registry
-    _require(state.journal.event_count == 0, "no event is left over between two commands")
-    _require(
+    require(state.journal.event_count == 0, "no event is left over between two commands")
+    require(
         state.instruments == {symbol: book.instrument for symbol, book in state.books.items()},
         "every instrument has one book",
     )
@@ -83,11 +86,11 @@ def check_state(state: State) -> None:
         for symbol, instrument in state.instruments.items()
         if instrument.max_open_orders is not None
     }
-    _require(registry.limited_symbols == limited, "open orders are counted where an instrument limits them")
+    require(registry.limited_symbols == limited, "open orders are counted where an instrument limits them")
     for sequence in state.watermarks.values():
-        _require(sequence > 0, "an origin is known from its first executed submission on")
+        require(sequence > 0, "an origin is known from its first executed submission on")
     net_quantity, expiring = _check_orders(state)
-    _check_registry(registry)
+    _check_registry(registry, state.feature_level)
     _check_refused_orders(state)
     resting_count = 0
     for book in state.books.values():
@@ -95,28 +98,16 @@ def check_state(state: State) -> None:
     _check_bought_equals_sold(state, net_quantity)
     # Every order is listed by its account, the live ones among the open: `_check_registry` has seen to it.
     live_count = sum(len(account.open_orders) for account in registry.accounts.values())
-    _require(resting_count == live_count, "every live order waits in its book, and no other does")
+    require(resting_count == live_count, "every live order waits in its book, and no other does")
     auctions = {symbol: book for symbol, book in state.books.items() if book.phase == AUCTION}
-    _require(state.journal.auctions == auctions, "the auctions are the books in auction")
+    require(state.journal.auctions == auctions, "the auctions are the books in auction")
     _check_expiries(state, expiring)
+    _check_schedules(state)
     _check_api_keys(state)
     _check_nodes(state)
     _check_accounts(state)
     _check_transfers(state)
     check_money(state)
-
-
-def _require(condition: bool, invariant: str) -> None:
-    if not condition:
-        raise _broken(invariant)
-
-
-def _broken(invariant: str) -> AssertionError:
-    return AssertionError(f"broken invariant: {invariant}")
-
-
-def _broken_by(order: Order, invariant: str) -> AssertionError:
-    return _broken(f"order {order.order_id}: {invariant}")
 
 
 def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
@@ -125,17 +116,20 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
     net: dict[str, int] = {symbol: book.listing.closed_net_quantity for symbol, book in books.items()}
     expiring: list[Order] = []
     members: list[Order] = []
+    end_of_day = DAY_NS if state.feature_level < VENUE_LEVEL else SECOND_NS
     previous_id = 0
     for order_id, known in registry.orders.items():
         let_others_run()
         order = known if isinstance(known, Order) else state.closed_order(known)
         if order.is_live != (order is known):
-            raise _broken_by(order, "a closed order is kept as bytes, and no other")
+            raise broken_by(order, "a closed order is kept as bytes, and no other")
         book = books.get(order.symbol)
         if book is None or book.listing is not order.listing:
-            raise _broken("every order belongs to a known instrument")
+            raise broken("every order belongs to a known instrument")
         _check_order(order)
         _check_steps(order)
+        if order.time_in_force == DAY and order.expire_time % end_of_day != 0 and order.expire_time != MAX_INTEGER:
+            raise broken_by(order, "a day ends at midnight, or as a schedule says")
         if order.tail is not None:
             _check_tail(order, order.tail, state.feature_level)
             if "list_id" in order.tail.fields:
@@ -149,9 +143,9 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
         if order.expire_time != NONE and order.is_live:
             expiring.append(order)
         if order_id != order.order_id:
-            raise _broken("an order is found under its own id")
+            raise broken("an order is found under its own id")
         if not previous_id < order_id <= registry.last_order_id:
-            raise _broken("order ids rise and none repeats")
+            raise broken("order ids rise and none repeats")
         previous_id = order_id
     if members:
         _check_list(members, state)
@@ -161,17 +155,17 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
 def _check_order(order: Order) -> None:
     quantity, filled, leaves = order.quantity, order.filled_quantity, order.leaves_quantity
     if quantity <= 0:
-        raise _broken_by(order, "the quantity is positive")
+        raise broken_by(order, "the quantity is positive")
     if filled < 0 or leaves < 0:
-        raise _broken_by(order, "no quantity is negative")
+        raise broken_by(order, "no quantity is negative")
     # Not `filled + leaves > quantity`: compiled, the sum of two numbers from a snapshot could overflow.
     if leaves > quantity - filled:
-        raise _broken_by(order, "quantity = filled + leaves + canceled")
+        raise broken_by(order, "quantity = filled + leaves + canceled")
     canceled = quantity - filled - leaves
     if (filled == 0) != (order.notional == 0):
-        raise _broken_by(order, "a notional comes from trades alone")
+        raise broken_by(order, "a notional comes from trades alone")
     if order.notional < 0:
-        raise _broken_by(order, "the notional fits 64 bits")
+        raise broken_by(order, "the notional fits 64 bits")
     _check_terms(order)
     if order.is_live:
         _check_live(order, canceled)
@@ -181,32 +175,32 @@ def _check_order(order: Order) -> None:
 
 def _check_live(order: Order, canceled: int) -> None:
     if canceled != 0 or order.leaves_quantity == 0:
-        raise _broken_by(order, "a live order has leaves, nothing canceled")
+        raise broken_by(order, "a live order has leaves, nothing canceled")
     if (order.level is None) != (order.status == INACTIVE):
-        raise _broken_by(order, "a live order waits somewhere, unless it is inactive")
+        raise broken_by(order, "a live order waits somewhere, unless it is inactive")
     if order.price != NONE and not order.notional_fits():
-        raise _broken_by(order, "the notional fits 64 bits, also when all is traded at the order's price")
+        raise broken_by(order, "the notional fits 64 bits, also when all is traded at the order's price")
     if order.status == UNTRIGGERED and (not row_of(order.order_type).is_stop or order.filled_quantity != 0):
-        raise _broken_by(order, "only a stop that has not traded is untriggered")
+        raise broken_by(order, "only a stop that has not traded is untriggered")
     if order.status == INACTIVE and (order.filled_quantity != 0 or order.hidden_quantity != 0 or order.is_trailing):
-        raise _broken_by(order, "an inactive order has not traded, hides nothing, and does not trail")
-    if order.side == BUY and order.price == NONE and order.listing.settlement is not None:
-        raise _broken_by(order, "a live order that buys with money has a price")
+        raise broken_by(order, "an inactive order has not traded, hides nothing, and does not trail")
+    if order.side == BUY and order.price == NONE and order.listing.is_spot:
+        raise broken_by(order, "a live order that buys with money has a price")
 
 
 def _check_closed(order: Order, canceled: int) -> None:
     if order.status == FILLED:
         if order.filled_quantity != order.quantity:
-            raise _broken_by(order, "a filled order is filled")
+            raise broken_by(order, "a filled order is filled")
     else:
         if order.status not in (CANCELED, EXPIRED):
-            raise _broken_by(order, "a known order is live, filled, canceled or expired")
+            raise broken_by(order, "a known order is live, filled, canceled or expired")
         if order.leaves_quantity != 0 or (canceled == 0 and not _is_for_an_amount(order)):
-            raise _broken_by(order, "a canceled order has no leaves")
+            raise broken_by(order, "a canceled order has no leaves")
         if order.status == EXPIRED and order.expire_time == NONE and number_in(order.tail, "list_id") == NONE:
-            raise _broken_by(order, "only an order that expires is expired")
+            raise broken_by(order, "only an order that expires is expired")
     if order.hidden_quantity != 0:
-        raise _broken_by(order, "a closed order hides nothing")
+        raise broken_by(order, "a closed order hides nothing")
 
 
 def _is_for_an_amount(order: Order) -> bool:
@@ -218,14 +212,14 @@ def _check_steps(order: Order) -> None:
     if (order.price != NONE and order.price % tick_size != 0) or (
         order.stop_price != NONE and order.stop_price % tick_size != 0
     ):
-        raise _broken_by(order, "prices are on the tick")
+        raise broken_by(order, "prices are on the tick")
     if (
         order.quantity % lot_size != 0
         or order.filled_quantity % lot_size != 0
         or order.leaves_quantity % lot_size != 0
         or (order.display_quantity != NONE and order.display_quantity % lot_size != 0)
     ):
-        raise _broken_by(order, "quantities are multiples of the lot")
+        raise broken_by(order, "quantities are multiples of the lot")
 
 
 def _check_terms(order: Order) -> None:
@@ -234,43 +228,41 @@ def _check_terms(order: Order) -> None:
     has_price, has_stop = row.has_price, row.is_stop
     may_rest = has_price and time_in_force not in (IOC, FOK)
     # An instrument may have got its assets after the order ended.
-    is_given_a_price = order.order_type == STOP and order.side == BUY and order.listing.settlement is not None
+    is_given_a_price = order.order_type == STOP and order.side == BUY and order.listing.is_spot
     if (price != NONE) != (has_price or is_given_a_price) and (order.is_live or not is_given_a_price):
-        raise _broken_by(order, "a price is a limit order's")
+        raise broken_by(order, "a price is a limit order's")
     trails = order.tail is not None and order.tail.trailing_percent != NONE
     if (stop_price != NONE) != has_stop and not trails:
-        raise _broken_by(order, "a stop price is a stop's")
+        raise broken_by(order, "a stop price is a stop's")
     if time_in_force == FOK:
         if has_stop:
-            raise _broken_by(order, "no stop is fok")
+            raise broken_by(order, "no stop is fok")
         if order.is_live:
-            raise _broken_by(order, "a fok never waits")
+            raise broken_by(order, "a fok never waits")
     if (order.expire_time != NONE) != (time_in_force in (DAY, GTD)):
-        raise _broken_by(order, "a day or gtd order expires, no other does")
+        raise broken_by(order, "a day or gtd order expires, no other does")
     if tip != NONE and not may_rest:
-        raise _broken_by(order, "only an order that may rest shows a part of it")
+        raise broken_by(order, "only an order that may rest shows a part of it")
     if order.post_only and not (may_rest and "post_only" in row.fields):
-        raise _broken_by(order, "only a limit order that may rest is post_only")
+        raise broken_by(order, "only a limit order that may rest is post_only")
     if (price != NONE and price <= 0) or (stop_price != NONE and stop_price <= 0) or (tip != NONE and tip <= 0):
-        raise _broken_by(order, "prices and the tip are positive")
+        raise broken_by(order, "prices and the tip are positive")
     if not 0 <= order.hidden_quantity <= order.leaves_quantity:
-        raise _broken_by(order, "what is hidden is part of the leaves")
+        raise broken_by(order, "what is hidden is part of the leaves")
     if tip == NONE and order.hidden_quantity != 0:
-        raise _broken_by(order, "only an iceberg hides a part")
-    if time_in_force == DAY and order.expire_time % DAY_NS != 0 and order.expire_time != MAX_INTEGER:
-        raise _broken_by(order, "a day ends at midnight")
+        raise broken_by(order, "only an iceberg hides a part")
 
 
 def _check_tail(order: Order, tail: Tail, feature_level: int) -> None:
     if not row_of(order.order_type).fields.union(SET_BY_ENGINE).issuperset(tail.fields):
-        raise _broken_by(order, "its type allows the fields of its tail")
+        raise broken_by(order, "its type allows the fields of its tail")
     entered = entered_in(tail)
     if (TAIL_LEVELS[len(entered) - 1] if entered else FIRST_LEVELS[NewList]) > feature_level:
-        raise _broken_by(order, "the feature level has the fields of its tail")
+        raise broken_by(order, "the feature level has the fields of its tail")
     if ("trailing_percent" in tail.fields or order.is_trailing) and not 0 < tail.trailing_percent < HUNDRED_PERCENT:
-        raise _broken_by(order, "a stop trails by less than a hundred percent")
+        raise broken_by(order, "a stop trails by less than a hundred percent")
     if not ("list_id" in tail.fields) == ("client_list_id" in tail.fields) == ("list_type" in tail.fields):
-        raise _broken_by(order, "it has all names of its list, or none")
+        raise broken_by(order, "it has all names of its list, or none")
 
 
 def _check_list(members: list[Order], state: State) -> None:
@@ -282,26 +274,26 @@ def _check_list(members: list[Order], state: State) -> None:
     known_ids = [order_id for order_id in ids if order_id in state.registry.orders]
     names = [_names_of_list(member) for member in members]
     if known_ids != [member.order_id for member in members] or names != [names[0]] * len(names):
-        raise _broken_by(first, "a list has consecutive orders of one account in one instrument")
+        raise broken_by(first, "a list has consecutive orders of one account in one instrument")
     live = [member for member in members if member.is_live]
     for order in live:
         if order.order_list is None or order.order_list.orders != live:
-            raise _broken_by(order, "its list has the live orders of this list")
+            raise broken_by(order, "its list has the live orders of this list")
         if order.order_list is not live[0].order_list:
-            raise _broken_by(order, "the orders of a list share it")
+            raise broken_by(order, "the orders of a list share it")
     entry = first if list_type != OCO and first.order_id == list_id else None
     is_waiting = entry is not None and entry.is_live
     # Self-trade prevention can end the exits alone.
     if entry is not None and (entry.status == INACTIVE or (is_waiting and len(live) not in (1, len(ids)))):
-        raise _broken_by(entry, "an entry is not inactive, and all its exits are live, or none")
+        raise broken_by(entry, "an entry is not inactive, and all its exits are live, or none")
     others = members if entry is None else members[1:]
     for order in others:
         is_due = list_id in state.books[order.symbol].due_lists
         if order.status == INACTIVE and (list_type == OCO or is_due == is_waiting):
-            raise _broken_by(order, "an inactive order is an exit whose entry is live, or whose list is due")
+            raise broken_by(order, "an inactive order is an exit whose entry is live, or whose list is due")
         has_started = order.filled_quantity != 0 or order.status in (OPEN, UNTRIGGERED)
         if has_started and entry is not None and entry.status != FILLED:
-            raise _broken_by(order, "an exit has started only if its entry is filled")
+            raise broken_by(order, "an exit has started only if its entry is filled")
     if len(others) > 1:
         _check_pair(others[0], others[1])
 
@@ -320,30 +312,30 @@ def _names_of_list(order: Order) -> list[object]:
 def _check_pair(order: Order, other: Order) -> None:
     for one, partner in ((order, other), (other, order)):
         if one.filled_quantity != 0 and (partner.filled_quantity != 0 or partner.is_live):
-            raise _broken_by(one, "if one order of a pair has traded, the other has ended without a trade")
+            raise broken_by(one, "if one order of a pair has traded, the other has ended without a trade")
     if order.is_live and other.is_live:
         if (other.side, other.quantity) != (order.side, order.quantity):
-            raise _broken_by(order, "the orders of a pair have the same side and quantity")
+            raise broken_by(order, "the orders of a pair have the same side and quantity")
         if not any(row_of(one.order_type).is_stop and one.status != OPEN for one in (order, other)):
-            raise _broken_by(order, "one order of a pair is a stop that waits")
+            raise broken_by(order, "one order of a pair is a stop that waits")
 
 
 def _check_expiries(state: State, expiring: list[Order]) -> None:
     """`expiring` are the live orders that expire."""
     expiries = state.registry.expiries
-    _require(len(expiries) == len(expiring), "the expiries are those of the live orders that expire")
+    require(len(expiries) == len(expiring), "the expiries are those of the live orders that expire")
     for order in expiring:
-        _require(order in expiries, f"order {order.order_id}: listed by its expiry")
-        _require(order.expire_time > state.journal.time, f"order {order.order_id}: ended when its time had come")
+        require(order in expiries, f"order {order.order_id}: listed by its expiry")
+        require(order.expire_time > state.journal.time, f"order {order.order_id}: ended when its time had come")
 
 
-def _check_registry(registry: OrderRegistry) -> None:
+def _check_registry(registry: OrderRegistry, feature_level: int) -> None:
     orders = registry.orders
     listed = 0
     for name, account in registry.accounts.items():
         let_others_run()
-        _require(name == account.name, "an account is found under its own name")
-        _require(
+        require(name == account.name, "an account is found under its own name")
+        require(
             registry.closed.by_account.get(name) is (account.closed_orders or None),
             f"account {name}: it knows its closed orders",
         )
@@ -351,26 +343,26 @@ def _check_registry(registry: OrderRegistry) -> None:
         for client_order_id, order in account.open_orders.items():
             let_others_run()
             if previous_id >= order.order_id:
-                raise _broken(f"account {name}: open orders are in order-id order")
+                raise broken(f"account {name}: open orders are in order-id order")
             previous_id = order.order_id
             if (
                 order.account is not account
                 or order.client_order_id != client_order_id
                 or orders.get(previous_id) is not order
             ):
-                raise _broken_by(order, "found under its id, its account and its client order id")
+                raise broken_by(order, "found under its id, its account and its client order id")
             earlier = account.closed_orders.get(client_order_id)
             if earlier is not None and _generation(earlier) >= number_in(order.tail, "generation"):
-                raise _broken(f"account {name}: a client order id is unique among open and remembered orders")
+                raise broken(f"account {name}: a client order id is unique among open and remembered orders")
         listed += len(account.open_orders)
         counts: dict[str, int] = {}
         for order in account.open_orders.values() if registry.limited_symbols else ():
             if order.symbol in registry.limited_symbols:
                 counts[order.symbol] = counts.get(order.symbol, 0) + 1
-        _require(account.open_counts == counts, f"account {name}: its live orders are counted where they are limited")
-        for symbol, count in counts.items():
-            _require(count <= registry.limited_symbols[symbol], f"account {name}: no more live orders than allowed")
-    _require(
+        require(account.open_counts == counts, f"account {name}: its live orders are counted where they are limited")
+        for symbol, count in counts.items() if feature_level < VENUE_LEVEL else ():  # Then a limit can be lowered.
+            require(count <= registry.limited_symbols[symbol], f"account {name}: no more live orders than allowed")
+    require(
         listed + sum(map(len, registry.closed.by_account.values())) == len(orders),
         "every order is listed by its account",
     )
@@ -381,14 +373,14 @@ def _check_closed_orders(registry: OrderRegistry) -> None:
     closed = registry.closed
     ended = [order for order in registry.orders.values() if isinstance(order, bytes)]
     for name, queue in closed.queues.items():
-        _require(closed.is_shared or len(queue) <= closed.most, f"account {name}: bounded memory")
+        require(closed.is_shared or len(queue) <= closed.most, f"account {name}: bounded memory")
     queued = [order for queue in closed.queues.values() for order in queue]
-    _require(
+    require(
         len(queued) == len(ended) and dict.fromkeys(queued) == dict.fromkeys(ended),
         "every closed order waits to be forgotten, and nothing else",
     )
     for name, of_account in closed.by_account.items():
-        _require(len(of_account) > 0, f"account {name}: listed where it has closed orders")
+        require(len(of_account) > 0, f"account {name}: listed where it has closed orders")
         for client_order_id, order in of_account.items():
             known = decode_order(order)
             own_name = known.client_order_id.encode()
@@ -397,7 +389,7 @@ def _check_closed_orders(registry: OrderRegistry) -> None:
             if known.account != name or client_order_id != (
                 former_name(own_name, known.order_id) if is_former else own_name
             ):
-                raise _broken(f"order {known.order_id}: found under its account and its client order id")
+                raise broken(f"order {known.order_id}: found under its account and its client order id")
 
 
 def _generation(closed: bytes) -> int:
@@ -410,8 +402,8 @@ def _check_refused_orders(state: State) -> None:
     remembered = 0
     for name, account in refused_orders.accounts.items():
         count = len(account.oldest_first)
-        _require(0 < count <= registry.closed.kept, f"account {name}: a bounded memory of refusals, none empty")
-        _require(
+        require(0 < count <= registry.closed.kept, f"account {name}: a bounded memory of refusals, none empty")
+        require(
             count == sum(len(under_id) for under_id in account.by_client_order_id.values()),
             f"account {name}: every refusal is found under its client order id",
         )
@@ -419,14 +411,14 @@ def _check_refused_orders(state: State) -> None:
             known = registry.find(name, client_order_id) or registry.closed.find(name, client_order_id.encode())
             if known is not None:
                 generation = number_in(known.tail, "generation") if isinstance(known, Order) else _generation(known)
-                _require(
+                require(
                     all((first_order(content).generation or NONE) > generation for content in under_id),
                     f"account {name}: a client order id is an order's or has refusals, not both",
                 )
         _check_refusals(state, name, account)
         remembered += count
-    _require(len(refused_orders.by_expiry) == remembered, "every refusal is listed by its expiry")
-    _require(len(refused_orders.by_generation) == remembered, "every refusal is listed by its generation")
+    require(len(refused_orders.by_expiry) == remembered, "every refusal is listed by its expiry")
+    require(len(refused_orders.by_generation) == remembered, "every refusal is listed by its generation")
 
 
 def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAccount) -> None:
@@ -436,22 +428,22 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
         content = refused.content
         client_order_id = first_order(content).client_order_id
         name = f"refused order {account_name} {client_order_id}"
-        _require(
+        require(
             number == refused.number and previous_number < number <= refused_orders.last_number,
             f"{name}: the account's refusals are listed oldest first",
         )
         previous_number = number
         under_id = account.by_client_order_id.get(client_order_id, {})
-        _require(
+        require(
             content.account == account_name and under_id.get(content) is refused,
             f"{name}: found under its account, its client order id and its content",
         )
-        _require(content == content_of(content), f"{name}: the content is what copies have in common")
-        _require(refused.not_after >= state.journal.time, f"{name}: forgotten when its time has passed")
-        _require(refused_orders.by_expiry.get((refused.not_after, number)) is refused, f"{name}: listed by its expiry")
+        require(content == content_of(content), f"{name}: the content is what copies have in common")
+        require(refused.not_after >= state.journal.time, f"{name}: forgotten when its time has passed")
+        require(refused_orders.by_expiry.get((refused.not_after, number)) is refused, f"{name}: listed by its expiry")
         orders = content.orders if isinstance(content, NewList) else (content,)
         has_generation = any(order.generation is not None for order in orders)
-        _require(
+        require(
             refused.reason is not Reason.SUBMISSION_EXPIRED
             and (has_generation or refused.reason is not Reason.DUPLICATE_CLIENT_ORDER_ID),
             f"{name}: only what a copy could overturn is remembered",
@@ -460,19 +452,20 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
 
 def _check_book(book: OrderBook, registry: OrderRegistry) -> int:
     """Returns how many orders wait in the book."""
-    _require(book.sequence > 0, f"{book.symbol}: the first event is the instrument's own")
-    _require(book.last_trade == NONE or book.last_trade > 0, f"{book.symbol}: the last price is positive")
+    require(book.sequence > 0, f"{book.symbol}: the first event is the instrument's own")
+    require(book.last_trade == NONE or book.last_trade > 0, f"{book.symbol}: the last price is positive")
     settlement = book.listing.settlement
     if settlement is not None:
         instrument = book.instrument
         lot = Number(instrument.lot_size, instrument.quantity_decimals)
         step = Number(instrument.tick_size * lot.mantissa, instrument.price_decimals + lot.decimals)
-        _require(
-            lot.to_units(settlement.base_decimals) is not None and step.to_units(settlement.quote_decimals) is not None,
+        require(
+            (book.listing.is_contract or lot.to_units(settlement.base_decimals) is not None)
+            and step.to_units(settlement.quote_decimals) is not None,
             f"{book.symbol}: a lot, and a tick times a lot, are whole units of their assets",
         )
-    _require(
-        book.instrument.fee_asset is None or (book.instrument.fee_asset == RECEIVED and settlement is not None),
+    require(
+        book.instrument.fee_asset is None or (book.instrument.fee_asset == RECEIVED and book.listing.is_spot),
         f"{book.symbol}: only an instrument with assets has a fee asset, and not the default",
     )
     count = 0
@@ -489,10 +482,10 @@ def _check_book(book: OrderBook, registry: OrderRegistry) -> int:
     for trail in (book.buy_trail, book.sell_trail):
         count += _check_level(book, trail.queue, f"{book.symbol} trailing", registry)
         _check_trail(book, trail)
-    _require([*book.inactive] == sorted(book.inactive), f"{book.symbol}: inactive orders are in order-id order")
+    require([*book.inactive] == sorted(book.inactive), f"{book.symbol}: inactive orders are in order-id order")
     for order_id, order in book.inactive.items():
         is_known = registry.orders.get(order_id) is order and order.listing is book.listing
-        _require(is_known and order.status == INACTIVE, f"order {order_id}: it is registered, and inactive")
+        require(is_known and order.status == INACTIVE, f"order {order_id}: it is registered, and inactive")
     _check_status(book, gathered_ioc)
     return count + len(book.inactive)
 
@@ -504,9 +497,9 @@ def _check_resting(level: PriceLevel, side: i64, price: i64) -> dict[int, Order]
     order = level.head
     while order is not None:
         if order.status != OPEN or order.side != side:
-            raise _broken_by(order, "an order in the book is open")
+            raise broken_by(order, "an order in the book is open")
         if order.price != price:
-            raise _broken_by(order, "a resting order waits at its own price")
+            raise broken_by(order, "a resting order waits at its own price")
         if waits_for_uncross(order):
             ioc[order.order_id] = order
         order = order.next
@@ -516,17 +509,17 @@ def _check_resting(level: PriceLevel, side: i64, price: i64) -> dict[int, Order]
 def _check_stops(book: OrderBook, stops: Ladder) -> None:
     for level in stops.best_levels():
         arrivals = [order.arrival for order in level]
-        _require(arrivals == sorted(arrivals), f"{book.symbol}: stops wait in the order of their arrival")
-        _require(arrivals[-1] <= book.last_arrival, f"{book.symbol}: stops are counted as they arrive")
+        require(arrivals == sorted(arrivals), f"{book.symbol}: stops wait in the order of their arrival")
+        require(arrivals[-1] <= book.last_arrival, f"{book.symbol}: stops are counted as they arrive")
         for stop in level:
-            _require(
+            require(
                 stop.status == UNTRIGGERED
                 and not stop.is_trailing
                 and book.stops_of(stop) is stops
                 and max(0, stop.stop_price) == level.price,
                 f"order {stop.order_id}: an untriggered stop waits at its stop price",
             )
-            _require(stop.hidden_quantity == 0, f"order {stop.order_id}: an untriggered stop hides nothing")
+            require(stop.hidden_quantity == 0, f"order {stop.order_id}: an untriggered stop hides nothing")
 
 
 def _check_trail(book: OrderBook, trail: Trail) -> None:
@@ -535,35 +528,35 @@ def _check_trail(book: OrderBook, trail: Trail) -> None:
     for stop in trail.queue:
         let_others_run()
         if stop.status != UNTRIGGERED or not stop.is_trailing or book.trail_of(stop) is not trail or last_price == NONE:
-            raise _broken_by(stop, "a stop that trails is untriggered, and has seen a trade")
+            raise broken_by(stop, "a stop that trails is untriggered, and has seen a trade")
         best, limit = trail.best_price(stop), trail.trigger_price(stop)
         if has_looked and not (best <= last_price < limit if stop.side == BUY else limit < last_price <= best):
-            raise _broken_by(stop, "the last trade is between its best price and its trigger price")
+            raise broken_by(stop, "the last trade is between its best price and its trigger price")
 
 
 def _check_status(book: OrderBook, gathered_ioc: dict[int, Order]) -> None:
     """`gathered_ioc`: the orders of the book that have a price and are ioc."""
     bid, ask, last_price = book.bids.best, book.asks.best, book.last_trade
-    _require(gathered_ioc == book.until_uncross, f"{book.symbol}: ioc orders wait for an uncross only")
+    require(gathered_ioc == book.until_uncross, f"{book.symbol}: ioc orders wait for an uncross only")
     if book.phase == TRADING:
         unpriced_count = book.bids.unpriced.order_count + book.asks.unpriced.order_count
-        _require(
+        require(
             unpriced_count == 0 and not gathered_ioc, f"{book.symbol}: while trading, market orders and ioc are gone"
         )
-        _require(
+        require(
             bid is None or ask is None or bid.price < ask.price, f"{book.symbol}: the best bid is below the best ask"
         )
     if last_price != NONE and book.phase in (TRADING, AUCTION):
         for stops in (book.stops_above, book.stops_below):
-            _require(
+            require(
                 stops.best is None or stops.best.rank > last_price * stops.sign,
                 f"{book.symbol}: no stop waits whose condition holds",
             )
     for list_id, order_list in book.due_lists.items():
         is_inactive = all(order.status == INACTIVE for order in order_list.orders)
-        _require(is_inactive and book.phase not in (TRADING, AUCTION), f"list {list_id}: it starts as soon as it can")
+        require(is_inactive and book.phase not in (TRADING, AUCTION), f"list {list_id}: it starts as soon as it can")
     told = indication(book) if book.phase == AUCTION else NO_INDICATION
-    _require(book.indication == told, f"{book.symbol}: what was told of the auction is true, and there is one")
+    require(book.indication == told, f"{book.symbol}: what was told of the auction is true, and there is one")
 
 
 def _check_ladder(book: OrderBook, ladder: Ladder, name: str, registry: OrderRegistry) -> int:
@@ -571,20 +564,20 @@ def _check_ladder(book: OrderBook, ladder: Ladder, name: str, registry: OrderReg
     count = 0
     previous_rank: int | None = None
     # First of all: where one is missing among the ranks, or too much, the levels cannot even be passed over.
-    _require(list(ladder.ranks) == sorted(ladder.levels), f"{name}: the ranks are those of the levels")
+    require(list(ladder.ranks) == sorted(ladder.levels), f"{name}: the ranks are those of the levels")
     for level in ladder.best_levels():
-        _require(previous_rank is None or previous_rank < level.rank, f"{name}: levels are sorted by rank")
+        require(previous_rank is None or previous_rank < level.rank, f"{name}: levels are sorted by rank")
         previous_rank = level.rank
-        _require(level.rank == level.price * ladder.sign, f"{name} {level.price}: the rank is the signed price")
-        _require(ladder.levels.get(level.rank) is level, f"{name} {level.price}: a level is found under its price")
-        _require(level.head is not None, f"{name} {level.price}: no empty level remains")
-        _require(
+        require(level.rank == level.price * ladder.sign, f"{name} {level.price}: the rank is the signed price")
+        require(ladder.levels.get(level.rank) is level, f"{name} {level.price}: a level is found under its price")
+        require(level.head is not None, f"{name} {level.price}: no empty level remains")
+        require(
             type(ladder) is Ladder or level.quantity + level.hidden_quantity <= MAX_INTEGER,
             f"{name} {level.price}: what rests at one price fits 64 bits",
         )
         count += _check_level(book, level, f"{name} {level.price}", registry)
     first = next(ladder.best_levels(), None)
-    _require(ladder.best is first, f"{name}: the best level is the first")
+    require(ladder.best is first, f"{name}: the best level is the first")
     return count
 
 
@@ -600,26 +593,26 @@ def _check_level(book: OrderBook, level: PriceLevel, name: str, registry: OrderR
     while order is not None:
         let_others_run()
         if orders.get(order.order_id) is not order:
-            raise _broken(f"{name}: a waiting order is registered")
+            raise broken(f"{name}: a waiting order is registered")
         if order.listing is not book.listing:
-            raise _broken(f"{name}: a waiting order is of this instrument")
+            raise broken(f"{name}: a waiting order is of this instrument")
         if order.previous is not previous or order.level is not level:
-            raise _broken(f"{name}: the queue is linked both ways")
+            raise broken(f"{name}: the queue is linked both ways")
         # As variables of type int: compiled, the sums would be bound to 64 bits with what they add.
         shown: int = order.leaves_quantity - order.hidden_quantity
         not_shown: int = order.hidden_quantity
         if shown <= 0:
-            raise _broken(f"{name}: a waiting order shows something")
+            raise broken(f"{name}: a waiting order shows something")
         if order.display_quantity != NONE and shown > order.display_quantity and order.status != UNTRIGGERED:
-            raise _broken(f"{name}: an iceberg shows no more than its tip")
+            raise broken(f"{name}: an iceberg shows no more than its tip")
         visible += shown
         hidden += not_shown
         count += 1
         previous = order
         order = order.next
-    _require(level.tail is previous, f"{name}: the queue's tail is its last order")
+    require(level.tail is previous, f"{name}: the queue's tail is its last order")
     sums = (level.quantity, level.hidden_quantity, level.order_count)
-    _require(sums == (visible, hidden, count), f"{name}: the sums are those over its orders")
+    require(sums == (visible, hidden, count), f"{name}: the sums are those over its orders")
     return count
 
 
@@ -629,136 +622,94 @@ def _check_bought_equals_sold(state: State, net: dict[str, int]) -> None:
     `net` is what they have bought minus what they have sold, by symbol.
     """
     for symbol in state.books:
-        _require(net.get(symbol, 0) & MAX_INTEGER == 0, f"{symbol}: bought = sold")
+        require(net.get(symbol, 0) & MAX_INTEGER == 0, f"{symbol}: bought = sold")
+
+
+def _check_schedules(state: State) -> None:
+    time: int = state.journal.time
+    for symbol, book in state.books.items():
+        step, since = next_step(book, time), book.volatile_since
+        require(state.timetable.steps.get(symbol) == step, f"{symbol}: the timetable has its next step")
+        require(step is None or step.time > time, f"{symbol}: each step was taken when its time had come")
+        require(book.phase != ENDED or book.is_empty, f"{symbol}: an instrument that has ended has no orders")
+        is_volatile = book.phase == AUCTION and since <= state.journal.time
+        require(since == NONE or is_volatile, f"{symbol}: a volatility auction is an auction that has begun")
+        is_plain = book.calendar is None and since == NONE and book.phase != ENDED and not book.listing.is_contract
+        require(
+            is_plain or state.feature_level >= VENUE_LEVEL, f"{symbol}: schedules and contracts need feature level 4"
+        )
 
 
 def _check_api_keys(state: State) -> None:
     keys = state.api_keys
-    _require(len(keys.records) <= keys.most_keys, "a bounded number of keys")
+    require(len(keys.records) <= keys.most_keys, "a bounded number of keys")
     by_public_key = {record.public_key: record.key_id for record in keys.records.values()}
-    _require(keys.key_ids == by_public_key, "every public key belongs to one key")
+    require(keys.key_ids == by_public_key, "every public key belongs to one key")
     for key_id, record in keys.records.items():
         name = f"key {key_id}"
-        _require(record.key_id == key_id, f"{name}: is found under its id")
-        _require(fault_of_accounts(record.role, record.accounts) is None, f"{name}: its accounts go with its role")
+        require(record.key_id == key_id, f"{name}: is found under its id")
+        require(fault_of_accounts(record.role, record.accounts) is None, f"{name}: its accounts go with its role")
         alone = record.accounts == (ALL_ACCOUNTS,) or ALL_ACCOUNTS not in record.accounts
-        _require(alone, f"{name}: it is for all accounts, or for those that it names")
+        require(alone, f"{name}: it is for all accounts, or for those that it names")
         rising = all(former < latter for former, latter in pairwise(record.accounts))
-        _require(rising, f"{name}: its accounts are in rising order")
+        require(rising, f"{name}: its accounts are in rising order")
         revoked_at = state.journal.time if record.revoked_at is None else record.revoked_at
-        _require(
+        require(
             record.created_at <= revoked_at <= state.journal.time, f"{name}: was created, then revoked, in log time"
         )
 
 
 def _check_nodes(state: State) -> None:
     nodes = state.nodes
-    _require(state.feature_level > 1 or not nodes, "there are nodes from feature level 2 on")
-    _require(len(nodes) <= MOST_NODES, "a bounded number of nodes")
-    _require(sum(node.is_voter for node in nodes.values()) <= MOST_VOTERS, "a bounded number of voters")
+    require(state.feature_level > 1 or not nodes, "there are nodes from feature level 2 on")
+    require(len(nodes) <= MOST_NODES, "a bounded number of nodes")
+    require(sum(node.is_voter for node in nodes.values()) <= MOST_VOTERS, "a bounded number of voters")
     addresses = addresses_of(nodes.values())
-    _require(len(dict.fromkeys(addresses)) == len(addresses), "every address belongs to one node")
+    require(len(dict.fromkeys(addresses)) == len(addresses), "every address belongs to one node")
     for node_id, node in nodes.items():
         name = f"node {node_id}"
-        _require(node.node_id == node_id, f"{name}: is found under its id")
-        _require(node.removed_at is None or not node.is_voter, f"{name}: has no vote when it is removed")
+        require(node.node_id == node_id, f"{name}: is found under its id")
+        require(node.removed_at is None or not node.is_voter, f"{name}: has no vote when it is removed")
         removed_at = state.journal.log_index if node.removed_at is None else node.removed_at
-        _require(node.added_at <= removed_at <= state.journal.log_index, f"{name}: was added, then removed, by the log")
+        require(node.added_at <= removed_at <= state.journal.log_index, f"{name}: was added, then removed, by the log")
     old = state.old_invitations
-    _require(
+    require(
         state.feature_level >= SPENT_INVITATIONS_LEVEL or not old, "there are old invitations from feature level 4 on"
     )
-    _require(len(old) <= state.registry.closed.kept, "a bounded number of old invitations")
-    _require(not any(node.invitation in old for node in nodes.values()), "no known node has an old invitation")
+    require(len(old) <= state.registry.closed.kept, "a bounded number of old invitations")
+    require(not any(node.invitation in old for node in nodes.values()), "no known node has an old invitation")
     times = [*old.values(), state.journal.time]
-    _require(times == sorted(times), "old invitations are in the order of log time")
+    require(times == sorted(times), "old invitations are in the order of log time")
 
 
 def _check_transfers(state: State) -> None:
     """Their number is not checked: there may have been more than the limit when the level was raised."""
     transfers, queue = state.funds.transfers, state.funds.queue
-    _require(
+    require(
         (queue is not None) is (state.feature_level >= TRANSFER_LIMIT_LEVEL),
         "transfers share a queue from feature level 4 on",
     )
     if queue is None:
         return
-    _require(all(transfers.values()), "an account is listed only while it has references")
-    _require(sum(map(len, transfers.values())) == len(queue), "every known transfer is in the queue once")
+    require(all(transfers.values()), "an account is listed only while it has references")
+    require(sum(map(len, transfers.values())) == len(queue), "every known transfer is in the queue once")
     time = 0
     for answered in queue:
         let_others_run()
         of_account = transfers.get(answered.account)
         is_found = of_account is not None and of_account.get(answered.reference) is answered
-        _require(is_found, "a transfer is found under its account and reference")
-        _require(time <= answered.time <= state.journal.time, "transfers are in the order of log time")
+        require(is_found, "a transfer is found under its account and reference")
+        require(time <= answered.time <= state.journal.time, "transfers are in the order of log time")
         time = answered.time
 
 
 def _check_accounts(state: State) -> None:
     records = state.accounts
-    _require(state.feature_level > 2 or not (records or state.funds.assets), "there is money from feature level 3 on")
+    require(state.feature_level > 2 or not (records or state.funds.assets), "there is money from feature level 3 on")
     cancel_times = [(record.cancel_at, name) for name, record in records.items() if record.cancel_at is not None]
-    _require(state.cancel_times == sorted(cancel_times), "each `cancel_after` is listed by its time")
+    require(state.cancel_times == sorted(cancel_times), "each `cancel_after` is listed by its time")
     for name, record in records.items():
-        _require(name == record.account, f"account {name}: its record is found under its name")
-        _require(record != AccountRecord(name), f"account {name}: it has a record only if there is something to say")
+        require(name == record.account, f"account {name}: its record is found under its name")
+        require(record != AccountRecord(name), f"account {name}: it has a record only if there is something to say")
         late = record.cancel_at is not None and record.cancel_at <= state.journal.time
-        _require(not late, f"account {name}: its orders were canceled when the time had come")
-
-
-def check_money(state: State) -> None:
-    """What SEMANTICS.md promises about money. O(live orders)."""
-    funds = state.funds
-    if not funds.assets:
-        return
-    totals, credit = dict.fromkeys(funds.assets, 0), dict.fromkeys(funds.assets, 0)
-    for name, account in state.registry.accounts.items():
-        let_others_run()
-        held = _held_by_orders(account)
-        for asset, balance in account.balances.items():
-            # As variables of type int: compiled, the sums would be bound to 64 bits with what they add.
-            amount: int = balance.amount
-            credit_limit: int = balance.credit_limit
-            of_orders = held.pop(asset, 0)
-            _require(credit_limit >= 0, f"account {name}: no credit limit is negative")
-            _require(balance.held == of_orders, f"account {name}: it holds what its orders need of {asset}")
-            _require(amount + credit_limit >= of_orders, f"account {name}: no less than nothing is free of {asset}")
-            totals[asset] += amount
-            credit[asset] += credit_limit
-        _require(not held, f"account {name}: it has a balance of every asset that its orders hold")
-    _require(totals == funds.came_in, "the balances of an asset add up to its deposits minus its withdrawals")
-    _require(credit == funds.credit, "the credit limits of an asset are added up")
-    for asset in funds.assets:
-        _require(funds.has_room_for(asset, 0), f"{asset}: no balance can leave 64 bits")
-
-
-def _held_by_orders(account: Account) -> dict[str, int]:
-    held: dict[str, int] = {}
-    for order in account.open_orders.values():
-        let_others_run()
-        settlement, fees = order.listing.settlement, order.fees
-        if settlement is None or fees is None:
-            if settlement is not None or fees is not None or order.held != 0:
-                raise _broken_by(order, "it has fees, and holds something, if its instrument has assets")
-            continue
-        if order.order_list is not None:
-            if order.held != 0:
-                raise _broken_by(order, "its list holds for it")
-            if order is order.order_list.orders[0]:
-                _add_held_by_list(held, order.order_list, settlement)
-            continue
-        needed = settlement.needed(order.side, order.price, order.leaves_quantity, fees)
-        if needed == NONE or order.held != needed:
-            raise _broken_by(order, "it holds what it needs")
-        asset = settlement.asset_of(order.side)
-        held[asset] = held.get(asset, 0) + order.held
-    return held
-
-
-def _add_held_by_list(held: dict[str, int], order_list: OrderList, settlement: Settlement) -> None:
-    amounts: dict[int, int] = {SELL: order_list.held_base, BUY: order_list.held_quote}
-    for side, amount in amounts.items():
-        _require(amount == order_list.needed(side, {}), f"list {order_list.list_id}: it holds what it needs")
-        if amount:
-            held[settlement.asset_of(side)] = held.get(settlement.asset_of(side), 0) + amount
+        require(not late, f"account {name}: its orders were canceled when the time had come")

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from librt.strings import BytesWriter
 
+from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.order_commands import (
     ID_STILL_LIVE,
     is_refused_again,
@@ -18,10 +20,14 @@ from raftbook.engine.order_commands import (
     refuse,
     register,
 )
-from raftbook.engine.state.amounts import Refusal
-from raftbook.engine.state.listing import Leg
 from raftbook.engine.state.order import Order, OrderList, Terms, tail_with
-from raftbook.engine.trading.settlement import at_market, free_funds, refusal_of_list, refusal_without_funds
+from raftbook.engine.trading.settlement import (
+    at_market,
+    free_funds,
+    refusal_in_contract,
+    refusal_of_list,
+    refusal_without_funds,
+)
 from raftbook.engine.trading.triggers import run_due_orders, start
 from raftbook.engine.trading.validation import repeats
 from raftbook.vocabulary.codes import BUY, INACTIVE, LIST_REJECTED, NONE, ORDER_ACCEPTED, SELL
@@ -30,7 +36,7 @@ from raftbook.vocabulary.event_bytes import write_array_head
 from raftbook.vocabulary.types import ListType, OrderType, Reason, TimeInForce, row_of
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.listing import Settlement
+    from raftbook.engine.instrument.listing import Settlement
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
     from raftbook.engine.state.state import State
@@ -128,7 +134,7 @@ def judge_list(state: State, command: NewList, requests: list[Request]) -> Refus
     if book is None:
         return Refusal(Reason.UNKNOWN_SYMBOL, None)
     settlement = book.listing.settlement
-    fault = _fault_of_shape(command, is_backed=settlement is not None)
+    fault = _fault_of_shape(command, is_spot=book.listing.is_spot)
     if fault is not None:
         return Refusal(Reason.INVALID_ORDER, fault)
     for request in requests:
@@ -142,7 +148,7 @@ def judge_list(state: State, command: NewList, requests: list[Request]) -> Refus
     return None if settlement is None else _lack_of_funds(requests, book, settlement)
 
 
-def _fault_of_shape(command: NewList, *, is_backed: bool) -> str | None:
+def _fault_of_shape(command: NewList, *, is_spot: bool) -> str | None:
     orders = command.orders
     count, shape = _SHAPES[command.list_type]
     if len(orders) != count:
@@ -151,7 +157,7 @@ def _fault_of_shape(command: NewList, *, is_backed: bool) -> str | None:
         return "each order of a list needs a client order id of its own"
     for place, order in enumerate(orders):
         is_exit = place > 0 and command.list_type != ListType.OCO
-        fault = _fault_of_exit(order, is_backed=is_backed) if is_exit else None
+        fault = _fault_of_exit(order, is_spot=is_spot) if is_exit else None
         if not is_exit and order.quantity == NO_QUANTITY and order.spend is None and order.proceeds is None:
             fault = "only an exit may leave out its quantity"
         if fault is not None:
@@ -159,13 +165,13 @@ def _fault_of_shape(command: NewList, *, is_backed: bool) -> str | None:
     return None if command.list_type == ListType.OTO else _fault_of_pair(orders[-2], orders[-1])
 
 
-def _fault_of_exit(order: NewOrder, *, is_backed: bool) -> str | None:
+def _fault_of_exit(order: NewOrder, *, is_spot: bool) -> str | None:
     for name in ("peg", "spend", "proceeds", "if_reached"):
         if getattr(order, name) is not None:
             return f"an exit cannot have {name}"
     if order.time_in_force == TimeInForce.FOK:
         return "an exit cannot be fok"
-    if is_backed and order.order_type == OrderType.MARKET and order.side == BUY:
+    if is_spot and order.order_type == OrderType.MARKET and order.side == BUY:
         return "an exit that buys needs a price, so that its money can be held; make it a limit order or a stop"
     return None
 
@@ -199,6 +205,8 @@ def _lack_of_funds(requests: list[Request], book: OrderBook, settlement: Settlem
     account = first.known_account
     legs = [_leg(request, settlement) for request in requests]
     entry = legs.pop(0) if requests[1].is_exit else None
+    if settlement.contract is not None:
+        return refusal_in_contract(settlement, account, None, settlement.exposure(entry, legs), "list")
     quote = settlement.needed_by_list(BUY, entry, legs)
     spend: int = first.terms.spend
     refusal = refusal_of_list(settlement, account, SELL, settlement.needed_by_list(SELL, entry, legs), 0)

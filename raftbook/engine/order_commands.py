@@ -20,13 +20,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.amounts import Refusal
-from raftbook.engine.state.listing import Leg
+from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.state.order import Order, Terms, number_in
 from raftbook.engine.state.refused_orders import content_of
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.matching import arrive
-from raftbook.engine.trading.settlement import refusal_of_list
+from raftbook.engine.trading.settlement import refusal_in_contract, refusal_of_list
 from raftbook.engine.trading.triggers import await_trigger, run_due_orders, start
 from raftbook.engine.trading.validation import has, judge_new_order, judge_replace, refusal_of_change, repeats
 from raftbook.vocabulary.codes import (
@@ -35,6 +35,7 @@ from raftbook.vocabulary.codes import (
     CANCEL_REJECTED,
     CANCELED,
     CLOSED,
+    ENDED,
     FOK,
     INACTIVE,
     NONE,
@@ -154,7 +155,7 @@ def _refused_by_status(request: Request, book: OrderBook) -> Reason | None:
     if row.is_stop or request.is_exit:
         return None  # It may arrive after the auction.
     looks_at_book = request.side == BUY or has(request, "proceeds")
-    has_unknown_cost = book.listing.settlement is not None and not row.has_price and looks_at_book
+    has_unknown_cost = book.listing.is_spot and not row.has_price and looks_at_book
     if has_unknown_cost or request.post_only or request.time_in_force == FOK or has(request, "peg"):
         return Reason.INSTRUMENT_IN_AUCTION
     return None
@@ -211,7 +212,7 @@ def cancel_order(state: State, request: Request) -> Order | bytes | None:
     if not isinstance(known, Order):
         return refuse_change(state, CANCEL_REJECTED, _UNKNOWN_ORDER, known)
     book = state.books[known.listing.symbol]
-    if book.phase == CLOSED:
+    if book.refuses_cancels:
         return refuse_change(state, CANCEL_REJECTED, Reason.INSTRUMENT_CLOSED, known)
     end_order(known, CANCELED, _REQUESTED, book, state.registry, state.journal)
     return known
@@ -220,23 +221,23 @@ def cancel_order(state: State, request: Request) -> Order | bytes | None:
 def cancel_all(state: State, command: CancelAll) -> None:
     """Cancel the account's live orders, in order-id order, each with its list. O(the account's live orders).
 
-    Orders of closed instruments stay. If the command names a symbol that is unknown or closed, it is refused (as FIX
-    MsgType r does), so that nobody takes a misspelt symbol for an empty book.
+    Orders stay where cancels are refused. If the command names such a symbol, or one that is unknown or has ended, it
+    is refused (as FIX MsgType r does), so that nobody takes a misspelt symbol for an empty book.
     """
     books = state.books
     named = None if command.symbol is None else books.get(command.symbol)
     if command.symbol is not None and named is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
         return
-    if named is not None and named.phase == CLOSED:
-        state.refuse(Reason.INSTRUMENT_CLOSED, None, named)
+    if named is not None and (named.refuses_cancels or named.phase == ENDED):
+        state.refuse(_reason_for(named.phase), None, named)
         return
     chosen = [
         order
         for order in state.registry.open_orders(command.account)
         if (named is None or order.listing is named.listing)
         and (command.side is None or order.side == command.side)
-        and books[order.symbol].phase != CLOSED
+        and not books[order.symbol].refuses_cancels
     ]
     events_before = state.journal.event_count
     end_orders(state, chosen, CANCELED, Reason.MASS_CANCEL)
@@ -317,6 +318,9 @@ def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) ->
     legs: dict[int, Leg] = {}
     for order, terms in changes:
         legs[order.order_id] = Leg(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
+    if settlement.contract is not None:
+        entry, others = order_list.legs(legs)
+        return refusal_in_contract(settlement, account, order_list.exposure, settlement.exposure(entry, others), "list")
     refusal = refusal_of_list(settlement, account, SELL, order_list.needed(SELL, legs), order_list.held_base)
     return refusal or refusal_of_list(settlement, account, BUY, order_list.needed(BUY, legs), order_list.held_quote)
 
@@ -368,4 +372,6 @@ def refuse_change(
 
 
 def _reason_for(phase: i64) -> Reason:
+    if phase == ENDED:
+        return Reason.INSTRUMENT_ENDED
     return Reason.INSTRUMENT_CLOSED if phase == CLOSED else Reason.INSTRUMENT_HALTED

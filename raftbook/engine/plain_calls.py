@@ -19,7 +19,7 @@ from raftbook.vocabulary.types import CLIENT_ORDER_IDS, IDENTIFIERS, MAX_DECIMAL
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.listing import Listing
+    from raftbook.engine.instrument.listing import Listing
     from raftbook.engine.state.request import Request
     from raftbook.engine.state.state import State
 

@@ -18,28 +18,32 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from mypy_extensions import i64
 
+from raftbook.engine.instrument.listing import Fees
 from raftbook.engine.invariants import check_state
+from raftbook.engine.schedules import fault_of_schedule, keep_schedule, plan
 from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
-from raftbook.engine.state.listing import Fees
 from raftbook.engine.state.order import OrderList, OrderRequest, number_in, order_of
 from raftbook.engine.state.refused_orders import first_order
+from raftbook.engine.trading.limits import fault_of_range
 from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.errors import LevelUnknownError
-from raftbook.vocabulary.codes import AUCTION, BUY, INACTIVE, NONE, OPEN, SELL, UNTRIGGERED
+from raftbook.vocabulary.codes import AUCTION, BUY, INACTIVE, NONE, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.commands import NewList
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.events import Indication
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord
+from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord, Schedule
 from raftbook.vocabulary.snapshot_rows import (
     AnsweredTransfer,
     BalanceRow,
     ExchangeRow,
     MoneyRow,
     OrderRow,
+    PositionRow,
     RefusedListRow,
     RefusedOrderRow,
+    VenueRow,
     plain,
     read_row,
     write_row,
@@ -87,6 +91,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
             for row in rows:
                 filled = cast("int", row[_FILLED_QUANTITY])
                 known_net_quantity[cast("str", row[_SYMBOL])] += filled if row[_SIDE] == BUY else -filled
+    turns = {book.symbol: turn for turn, book in enumerate(state.timetable.unpaid)}
     values: list[PlainValue] = [
         state.feature_level + _ABOVE_LEVEL if has_keys else _VERSION_WITHOUT_KEYS,
         journal.log_index,
@@ -95,7 +100,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         journal.last_trade_id,
         closed.kept,
         [[origin, sequence] for origin, sequence in sorted(state.watermarks.items())],
-        [_book_to_list(book, known_net_quantity[book.symbol]) for book in state.books.values()],
+        [_book_to_list(book, known_net_quantity[book.symbol], turns.get(book.symbol)) for book in state.books.values()],
         closed_rows,
         [_refused_order_to_list(refused) for refused in state.refused_orders],
         plain((keys.most_keys, [*keys.records.values()])) if has_keys else None,
@@ -107,7 +112,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     return write_row(ExchangeRow, values)
 
 
-def _book_to_list(book: OrderBook, known_net_quantity: int) -> list[PlainValue]:
+def _book_to_list(book: OrderBook, known_net_quantity: int, turn: int | None) -> list[PlainValue]:
     """`known_net_quantity` is what the closed orders in the snapshot had bought minus what they had sold."""
     closed_net_quantity: int = book.listing.closed_net_quantity  # Compiled, its own type holds only 64 bits.
     stops = book.stops()
@@ -127,7 +132,26 @@ def _book_to_list(book: OrderBook, known_net_quantity: int) -> list[PlainValue]:
         [*book.due_lists],
         [[stop.order_id, book.trail_of(stop).best_price(stop)] for stop in stops if stop.is_trailing],
     ]
+    venue = _venue_of(book, turn)
+    if venue != _NO_VENUE:
+        later.append(venue)
     return values + later if any(later) else values
+
+
+_NO_VENUE: Final[list[PlainValue]] = [None, None, None, None, []]
+
+
+def _venue_of(book: OrderBook, turn: int | None) -> list[PlainValue]:
+    """The fields of a VenueRow."""
+    contract = book.listing.contract
+    holders = () if contract is None else contract.holders
+    return [
+        None if book.calendar is None else plain(book.calendar.schedule),
+        or_none(book.volatile_since),
+        None if contract is None else contract.settlement_price,
+        turn,
+        [[position.account, position.quantity, position.paid] for position in holders],
+    ]
 
 
 def _refused_order_to_list(refused: RefusedOrder) -> list[PlainValue]:
@@ -209,6 +233,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     waiting: list[Order] = []
     for book in row.books:
         waiting += _restore_book(state, read_orders, book, own_fees.get(book.instrument.symbol, {}))
+    _restore_unpaid(state, row.books)
     for account_name, rows in row.closed_orders:
         for fields in _each(rows, use_up):
             _restore_closed(state, account_name, fields)
@@ -314,9 +339,13 @@ def _restore_book(
     symbol = instrument.symbol
     if symbol in state.books:
         raise ValueError(f"snapshot: instrument {symbol} occurs twice")
-    assets = (instrument.base_asset, instrument.quote_asset)
-    fees = (instrument.maker_fee, instrument.taker_fee, instrument.fee_account)
-    if (assets + fees).count(None) not in (0, len(assets + fees)):
+    assets = [instrument.quote_asset]
+    if instrument.floor_price is None and instrument.cap_price is None:
+        assets.append(instrument.base_asset)
+    elif fault_of_range(instrument) or instrument.base_asset is not None or instrument.quote_asset is None:
+        raise ValueError(f"snapshot: instrument {symbol} is no valid contract")
+    of_money = [*assets, instrument.maker_fee, instrument.taker_fee, instrument.fee_account]
+    if of_money.count(None) not in (0, len(of_money)):
         raise ValueError(f"snapshot: instrument {symbol} has only a part of what money needs")
     for asset in assets:
         if asset is not None and asset not in state.funds.assets:
@@ -335,7 +364,41 @@ def _restore_book(
     book.recorder.is_on = False  # No entry adds these orders.
     waiting = _restore_waiting(book, read_orders, row)
     book.recorder.is_on = True
+    if isinstance(row.venue, VenueRow):
+        _restore_venue(state, book, row.venue)
     return waiting
+
+
+def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
+    settlement, contract = book.listing.settlement, book.listing.contract
+    book.volatile_since = NONE if row.volatile_since is None else row.volatile_since
+    if row.schedule is not None:
+        schedule = Schedule(*row.schedule)
+        fault = fault_of_schedule(schedule)
+        if fault is not None:
+            raise ValueError(f"snapshot: the schedule of {book.symbol}: {fault}")
+        keep_schedule(state, book, schedule)
+        plan(state, book)
+    if settlement is not None and contract is not None:
+        contract.settlement_price = row.settlement_price
+        for fields in row.positions:
+            let_others_run()
+            name, quantity, paid = read_row(PositionRow, fields)
+            balance = state.registry.account(name).balance(settlement.quote_asset)
+            contract.set_position(contract.position(name, balance), quantity, paid)
+        contract.collateral = contract.owed()
+    restored = _venue_of(book, row.turn)
+    if restored == _NO_VENUE or restored != plain(row):
+        raise ValueError(f"snapshot: the schedule or the positions of {book.symbol} are empty, or do not fit it")
+
+
+def _restore_unpaid(state: State, rows: list[BookRow]) -> None:
+    venues = {row.instrument.symbol: row.venue for row in rows if isinstance(row.venue, VenueRow)}
+    turns = [(venue.turn, symbol) for symbol, venue in venues.items() if venue.turn is not None]
+    for place, (turn, symbol) in enumerate(sorted(turns)):
+        if turn != place:
+            raise ValueError("snapshot: the contracts that are to be paid do not count up from 0")
+        state.timetable.add_unpaid(state.books[symbol])
 
 
 def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order]], row: BookRow) -> list[Order]:

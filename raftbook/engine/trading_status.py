@@ -1,21 +1,31 @@
-"""Commands about instruments: they add one, change its fees or its trading status, or end its auction."""
+"""Commands about instruments: they add one, change its fees, limits or status, end its auction, or clear its book."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.amounts import Refusal
-from raftbook.engine.state.listing import Fees
+from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.listing import Fees
+from raftbook.engine.order_commands import end_orders
 from raftbook.engine.trading.auction import uncross
-from raftbook.engine.trading.limits import fees_of, instrument_of
+from raftbook.engine.trading.limits import fees_of, instrument_of, with_limits
 from raftbook.engine.trading.triggers import run_due_orders
-from raftbook.vocabulary.codes import AUCTION, CLOSED, TRADING
+from raftbook.vocabulary.codes import (
+    AUCTION,
+    BOOK_CLEARED,
+    CANCELED,
+    CLOSED,
+    ENDED,
+    INSTRUMENT_ADDED,
+    LIMITS_CHANGED,
+    TRADING,
+)
 from raftbook.vocabulary.types import POWERS_OF_TEN, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.state import State
-    from raftbook.vocabulary.commands import AddInstrument, SetFees, SetStatus, Uncross
+    from raftbook.vocabulary.commands import AddInstrument, ClearBook, SetFees, SetLimits, SetStatus, Uncross
     from raftbook.vocabulary.records import Instrument
 
 
@@ -36,7 +46,7 @@ def add_instrument(state: State, command: AddInstrument) -> None:
         book = state.open_book(instrument)
     else:
         state.set_instrument(book, instrument)
-    journal.instrument_added(book)
+    journal.instrument_event(INSTRUMENT_ADDED, book, None)
 
 
 _OTHERWISE_THE_SAME: Final = Refusal(
@@ -51,14 +61,15 @@ def _may_get_assets(book: OrderBook, command: AddInstrument) -> bool:
 
 def _instrument_with_assets(state: State, command: AddInstrument) -> Instrument | Refusal:
     instrument = instrument_of(command)
-    if isinstance(instrument, Refusal) or instrument.base_asset is None or instrument.quote_asset is None:
+    if isinstance(instrument, Refusal) or instrument.quote_asset is None:
         return instrument
-    base, quote = state.funds.assets.get(instrument.base_asset), state.funds.assets.get(instrument.quote_asset)
+    base_asset = instrument.base_asset or instrument.quote_asset
+    base, quote = state.funds.assets.get(base_asset), state.funds.assets.get(instrument.quote_asset)
     if base is None or quote is None:
-        unknown = instrument.base_asset if base is None else instrument.quote_asset
+        unknown = base_asset if base is None else instrument.quote_asset
         return Refusal(Reason.UNKNOWN_ASSET, f"add the asset {unknown} first")
     lot, decimals = instrument.lot_size, instrument.quantity_decimals
-    if lot * POWERS_OF_TEN[base.decimals] % POWERS_OF_TEN[decimals]:
+    if not instrument.is_contract and lot * POWERS_OF_TEN[base.decimals] % POWERS_OF_TEN[decimals]:
         return Refusal(Reason.INVALID_INSTRUMENT, f"a lot must be a whole number of units of {base.asset}")
     notional, decimals = lot * instrument.tick_size, decimals + instrument.price_decimals
     if notional * POWERS_OF_TEN[quote.decimals] % POWERS_OF_TEN[decimals]:
@@ -74,12 +85,44 @@ def _without_assets(instrument: Instrument) -> Instrument:
     )
 
 
+def named_book(state: State, symbol: str) -> OrderBook | None:
+    """The book that the command at work names. If it is unknown or has ended, this refuses the command."""
+    book = state.books.get(symbol)
+    if book is None:
+        state.refuse(Reason.UNKNOWN_SYMBOL)
+    elif book.phase == ENDED:
+        state.refuse(Reason.INSTRUMENT_ENDED, None, book)
+        return None
+    return book
+
+
+def set_limits(state: State, command: SetLimits) -> None:
+    """O(1), or O(n log n) for its live orders if it begins or ceases to limit their number."""
+    book = named_book(state, command.symbol)
+    if book is None:
+        return
+    instrument = with_limits(book.instrument, command)
+    if isinstance(instrument, Refusal):
+        state.refuse(instrument.reason, instrument.detail, book)
+        return
+    state.set_instrument(book, instrument)
+    state.journal.instrument_event(LIMITS_CHANGED, book, None)
+
+
+def clear_book(state: State, command: ClearBook) -> None:
+    """O(n log n) for its live orders."""
+    book = named_book(state, command.symbol)
+    if book is not None:
+        orders = book.live_orders()
+        end_orders(state, orders, CANCELED, Reason.BOOK_CLEARED)
+        state.journal.book_event(BOOK_CLEARED, book, len(orders))
+
+
 def set_fees(state: State, command: SetFees) -> None:
     """For an instrument, or for one account in it. Orders keep the fees with which they were accepted. O(1)."""
     name = command.account
-    book = state.books.get(command.symbol)
+    book = named_book(state, command.symbol)
     if book is None:
-        state.refuse(Reason.UNKNOWN_SYMBOL)
         return
     fees = fees_of(command.maker_fee, command.taker_fee, book.instrument.fee_asset)
     if book.listing.settlement is None:
@@ -101,32 +144,32 @@ def set_fees(state: State, command: SetFees) -> None:
 
 
 def set_status(state: State, command: SetStatus) -> None:
-    """Any status may follow any other, also itself: to say again what holds is not an error.
+    """Any status but `ended` may be followed by any other, also by itself: to say again what holds is not an error.
 
     Whatever has gathered trades before trading begins, wherever it comes from.
     """
-    book = state.books.get(command.symbol)
-    if book is None:
-        state.refuse(Reason.UNKNOWN_SYMBOL)
-    else:
-        _change(state, book, int(command.status), uncrosses=command.status == TRADING)
+    book = named_book(state, command.symbol)
+    if book is not None:
+        change_status(state, book, int(command.status), None, uncrosses=command.status == TRADING)
 
 
 def uncross_auction(state: State, command: Uncross) -> None:
     """End an auction with its trades."""
-    book = state.books.get(command.symbol)
+    book = named_book(state, command.symbol)
     if book is None:
-        state.refuse(Reason.UNKNOWN_SYMBOL)
-    elif book.phase != AUCTION:
+        return
+    if book.phase != AUCTION:
         detail = "only an auction can be uncrossed; set the status to auction first"
         state.refuse(Reason.NOT_IN_AUCTION, detail, book)
     else:
-        _change(state, book, int(command.status), uncrosses=True)
+        change_status(state, book, int(command.status), None, uncrosses=True)
 
 
-def _change(state: State, book: OrderBook, status: int, *, uncrosses: bool) -> None:
+def change_status(state: State, book: OrderBook, status: int, reason: Reason | None, *, uncrosses: bool) -> None:
     registry, journal = state.registry, state.journal
     if uncrosses:
         uncross(book, registry, journal)
-    journal.status_changed(book, status)
+    if status == ENDED:
+        end_orders(state, book.live_orders(), CANCELED, Reason.INSTRUMENT_ENDED)
+    journal.status_changed(book, status, reason)
     run_due_orders(book, registry, journal)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeAlias, get
 from msgspec import UNSET, Meta, Struct, UnsetType, defstruct
 
 from raftbook.json_format.forms import OF_THE_LIST
+from raftbook.json_format.typed.schedule_items import schema_of_items
 from raftbook.vocabulary.commands import REFUSALS, NewOrder
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderState, Rejection
 from raftbook.vocabulary.fields import Account as Account_
@@ -25,6 +26,7 @@ from raftbook.vocabulary.fields import (
     Amount,
     ClientOrderId,
     Index,
+    Items,
     OrderId,
     Orders,
     Reference,
@@ -36,9 +38,10 @@ from raftbook.vocabulary.fields import (
     without_none,
 )
 from raftbook.vocabulary.fields import Asset as Asset_
-from raftbook.vocabulary.records import RECORDS, AccountRecord, AssetRecord, BalanceRecord, KeyRecord
+from raftbook.vocabulary.records import RECORDS, AccountRecord, AssetRecord, BalanceRecord, KeyRecord, PositionRecord
 from raftbook.vocabulary.records import Instrument as Instrument_
-from raftbook.vocabulary.types import EventKind, Number, Reason, SelfTradePrevention, Side, TradingStatus
+from raftbook.vocabulary.records import Schedule as Schedule_
+from raftbook.vocabulary.types import NEWEST_LEVEL, EventKind, Number, Reason, SelfTradePrevention, Side, TradingStatus
 
 DecimalText = Annotated[str, Meta(pattern=r"^(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$", examples=["100.25"])]
 SignedDecimalText = Annotated[str, Meta(pattern=r"^-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$", examples=["-5.00"])]
@@ -49,9 +52,12 @@ ReportReasonWord = Annotated[str, Meta(extra_json_schema={"enum": [*(reason.valu
 SideWord = Annotated[str, schema(Word(Side))]
 StatusWord = Annotated[str, schema(Word(TradingStatus))]
 Level = Annotated[
-    list[DecimalText],
+    list[SignedDecimalText],
     Meta(min_length=2, max_length=2, description="Price, displayed quantity.", examples=[["100.25", "3"]]),
 ]
+
+
+_SIGNED: Final = (Unit.FEE, Unit.PRICE, Unit.BOUND, Unit.NOTIONAL)
 
 
 def _type_of(hint: Any) -> tuple[Any, bool]:
@@ -59,8 +65,10 @@ def _type_of(hint: Any) -> tuple[Any, bool]:
     hint, is_optional = without_none(hint)
     arguments = get_args(hint)
     if get_origin(hint) is Annotated:
-        if arguments[1] is Unit.FEE or (isinstance(arguments[1], Amount) and arguments[1].lowest < 0):
+        if arguments[1] in _SIGNED or (isinstance(arguments[1], Amount) and arguments[1].lowest_at(NEWEST_LEVEL) < 0):
             return SignedDecimalText, is_optional
+        if isinstance(arguments[1], Items):
+            return Annotated[list[Any], Meta(extra_json_schema=schema_of_items(arguments[1]))], is_optional
         if isinstance(arguments[1], Unit | Amount):
             return DecimalText, is_optional or arguments[1] is Unit.TIP
         if isinstance(arguments[1], Word):
@@ -90,7 +98,7 @@ def _fields(record: type, *left_out: str) -> dict[str, tuple[Any, bool]]:
         else:
             found[name] = _type_of(hint)
         if record is OrderState and name == "notional":
-            found["average_price"] = (DecimalText, True)
+            found["average_price"] = (SignedDecimalText, True)
     return found
 
 
@@ -114,7 +122,17 @@ class AccountFees(Struct, kw_only=True, forbid_unknown_fields=True):
     taker_fee: DecimalText
 
 
+class NextStep(Struct, kw_only=True, forbid_unknown_fields=True):
+    """At `time`, the schedule changes the status of the instrument or uncrosses it. Then it has this `status`."""
+
+    time: Time
+    status: StatusWord
+
+
 if TYPE_CHECKING:
+    Schedule: TypeAlias = Struct
+    Position: TypeAlias = Struct
+    PositionSettled: TypeAlias = Struct
     Order: TypeAlias = Struct
     Instrument: TypeAlias = Struct
     ApiKey: TypeAlias = Struct
@@ -134,7 +152,7 @@ else:
     )
     Order = struct_of(
         "Order",
-        {**_fields(OrderState), "trigger_price": (DecimalText, True)},
+        {**_fields(OrderState), "trigger_price": (SignedDecimalText, True)},
         """An order in its current state. `average_price` is that of its trades, rounded.
 
         If you read a stop that trails, `trigger_price` is the last trade at which it would be triggered now.
@@ -145,10 +163,27 @@ else:
         {**_fields(OrderState), "accepted_at": (Time, True), "ended_at": (Time, False), "reason": (ReasonWord, True)},
         "An order in its last state, with the times of both ends. An order that was filled has no `reason`.",
     )
+    Schedule = struct_of("Schedule", _fields(Schedule_), Schedule_.__doc__)
+    Position = struct_of("Position", _fields(PositionRecord), PositionRecord.__doc__)
     Instrument = struct_of(
         "Instrument",
-        {**_fields(Instrument_), "status": (StatusWord, False)},
-        "An instrument with its limits. `price_band` and `market_protection` are in percent.",
+        {
+            **_fields(Instrument_),
+            "status": (StatusWord, False),
+            "volatility_auction_since": (Time, True),
+            "schedule": (Schedule, True),
+            "next_step": (NextStep, True),
+            "open_interest": (DecimalText, True),
+            "collateral": (DecimalText, True),
+            "position_count": (Index, True),
+            "settlement_price": (SignedDecimalText, True),
+        },
+        """An instrument with its limits. `price_band` and `market_protection` are in percent.
+
+        A contract has `floor_price` and `cap_price`. Its `open_interest` is the sum of the long positions.
+        `position_count` counts the accounts that have traded it and were not paid yet.
+        Feeds have no field after `status`.
+        """,
     )
     ApiKey = struct_of("ApiKey", _fields(KeyRecord), "An API key without its secret, which nodes do not have.")
     Account = struct_of(
@@ -171,7 +206,7 @@ else:
 class Indication(Struct, kw_only=True, forbid_unknown_fields=True):
     """The price and quantity at which an auction would trade if it ended now. Without `price`, it would not trade."""
 
-    price: DecimalText | UnsetType = UNSET
+    price: SignedDecimalText | UnsetType = UNSET
     quantity: DecimalText
     imbalance_quantity: DecimalText
     imbalance_side: SideWord | UnsetType = UNSET
@@ -181,7 +216,7 @@ class RestingOrder(Struct, kw_only=True, forbid_unknown_fields=True):
     """An order as the market sees it: without its account and without the hidden quantity of an iceberg order."""
 
     order_id: OrderId
-    price: DecimalText
+    price: SignedDecimalText
     quantity: DecimalText
 
 
@@ -244,6 +279,7 @@ if not TYPE_CHECKING:
     _EVENTS = {kind: _event(kind) for kind in EventKind}
     AnyEvent = reduce(or_, _EVENTS.values())
     Trade = _EVENTS[EventKind.TRADE]
+    PositionSettled = _EVENTS[EventKind.POSITION_SETTLED]
     TransferDone = _EVENTS[EventKind.TRANSFERRED]
 
 
@@ -287,7 +323,7 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     order_id: OrderId
     client_order_id: ClientOrderId
     side: SideWord
-    price: DecimalText
+    price: SignedDecimalText
     quantity: DecimalText
     liquidity: Literal["maker", "taker"]
     fee: SignedDecimalText | UnsetType = UNSET
@@ -325,10 +361,10 @@ class Candle(Struct, kw_only=True, forbid_unknown_fields=True):
     """
 
     start: Time
-    open: DecimalText
-    high: DecimalText
-    low: DecimalText
-    close: DecimalText
+    open: SignedDecimalText
+    high: SignedDecimalText
+    low: SignedDecimalText
+    close: SignedDecimalText
     volume: DecimalText
     taker_buy_volume: DecimalText
     trade_count: Index

@@ -4,7 +4,8 @@ This checks names, types and ranges of fields (fields.py). The engine checks eve
 
 This module uses no randomness, clock or state. The caller passes functions that do: `generate_client_order_id` makes
 an id for a new order that has none, and `admit` checks the conditions of a command (`Conditions`). Without the
-function, such a command is refused. So is a number with two readings, such as `1,500`, unless `decimals` decide it.
+function, such a command is refused. So is a number with two readings, such as `1,500`, unless `decimals` decide it,
+and a price of zero or less, unless `decimals` know that it may be for a contract.
 """
 
 from __future__ import annotations
@@ -72,12 +73,21 @@ def command_from_json(
     """
     data = _checked(data)
     try:
-        return _read_command(data, op, generate_client_order_id, admit)
+        return _read_command(data, op, generate_client_order_id, admit, False)
     except InvalidCommandError:
         spelled = _in_own_words(data, op, decimals)
-        if spelled is None:
+        any_price = decimals is not None and _allows_any_price(spelled or data, decimals)
+        if spelled is None and not any_price:
             raise
-        return _read_command(spelled, op, generate_client_order_id, admit)
+        return _read_command(spelled or data, op, generate_client_order_id, admit, any_price)
+
+
+def _allows_any_price(data: Source, decimals: Decimals) -> bool:
+    try:
+        fields = _fields_decoder.decode(data)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return False
+    return decimals.may_be_for_contract({name: value_of_field(raw) for name, raw in fields.items()})
 
 
 def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> bytes | None:
@@ -123,6 +133,7 @@ def _read_command(
     op: str | None,
     generate_client_order_id: Callable[[], str] | None,
     admit: Admit | None,
+    any_price: bool,
 ) -> Command:
     decoder = _any_form_decoder if op is None else _decoder_for(op)
     try:
@@ -136,7 +147,7 @@ def _read_command(
         named = _named_operation(data)
         known = _ALL_FIELD_NAMES if named is None else ("op", *_FIELD_NAMES[named])
         raise _explained(error, named, known) from error
-    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit)
+    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit, any_price)
 
 
 def _named_operation(data: Source) -> str | None:
@@ -169,7 +180,7 @@ def command_from_fields(
 def json_from_fields(fields: Mapping[Any, object]) -> bytes:
     """Such a mapping as a JSON object. Raises InvalidCommandError for values that no command has."""
     for name, value in fields.items():
-        if not (_is_plain(value) or (name == "orders" and _are_orders(value))):
+        if not (_is_plain(value) or (name in ("orders", "phases", "offsets") and _are_objects(value))):
             raise InvalidCommandError(
                 f"{shown(name)}: not a valid value; use text, a number, true, false, null or an array of text", name
             )
@@ -181,9 +192,9 @@ def json_from_fields(fields: Mapping[Any, object]) -> bytes:
         ) from error
 
 
-def _are_orders(value: object) -> bool:
+def _are_objects(value: object) -> bool:
     return isinstance(value, list | tuple) and all(
-        isinstance(order, dict) and all(_is_plain(field) for field in order.values()) for order in value
+        isinstance(item, dict) and all(_is_plain(field) for field in item.values()) for item in value
     )
 
 

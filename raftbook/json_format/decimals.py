@@ -26,7 +26,7 @@ _AMOUNTS: Final = (*_MONEY, "quantity", "size")
 
 
 class Decimals:
-    """What an exchange knows. It is asked only about numbers with two readings or a sign.
+    """What an exchange knows. It is asked only about numbers with two readings or a sign, and about refused commands.
 
     None means that it does not know. This base class knows no exchange.
     """
@@ -41,6 +41,9 @@ class Decimals:
         return None
 
     def _quote_asset(self, _symbol: str, /) -> str | None:
+        return None
+
+    def _is_contract(self, _symbol: str, /) -> bool | None:
         return None
 
     def _symbol_of_order(self, _account: str, _name: int | str, /) -> str | None:
@@ -63,6 +66,12 @@ class Decimals:
             if "," in value and doubt_about(value):
                 found[field] = read_number(value, decimals=self._of_field(field, command))
         return found
+
+    def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
+        """Whether its prices may be zero or less. An instrument or an order that is unknown may still be on its way."""
+        symbol = self._symbol_of(command)
+        known = None if symbol is None else self._is_contract(symbol)
+        return any(map(self._is_contract, self._symbols())) if known is None else known
 
     def _asset_of(self, command: Mapping[str, object]) -> str | None:
         """What the money in this command counts."""
@@ -126,6 +135,10 @@ class ExchangeDecimals(Decimals):
         book = self._exchange.books.get(symbol)
         settlement = None if book is None else book.listing.settlement
         return None if settlement is None else settlement.quote_asset
+
+    def _is_contract(self, symbol: str) -> bool | None:
+        found = self._exchange.instruments.get(symbol)
+        return None if found is None else found.is_contract
 
     def _symbol_of_order(self, account: str, name: int | str) -> str | None:
         exchange = self._exchange

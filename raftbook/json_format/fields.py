@@ -13,8 +13,9 @@ from typing import Any, Final, final
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number, shown
+from raftbook.json_format.typed.schedule_items import read_items
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Malformed
-from raftbook.vocabulary.fields import Accounts, Amount, Kind, Text, Whole, Word, expected, fields_of
+from raftbook.vocabulary.fields import Accounts, Amount, Items, Kind, Text, Whole, Word, expected, fields_of
 from raftbook.vocabulary.types import ALL_ACCOUNTS, CLIENT_ORDER_IDS, IDENTIFIER_PATTERN, MOST_ACCOUNTS_OF_KEY, Number
 
 DEFAULT_ACCOUNT: Final = "default"
@@ -27,6 +28,10 @@ def invalid(field: str, problem: str, expectation: str, nearest: Iterable[str] =
     """The error that names the field, the problem and what is expected there."""
     hint = "".join(f"; did you mean {name}?" for name in nearest)
     return InvalidCommandError(f"{field}: {problem}; expected {expectation}{hint}", field)
+
+
+def _matcher(kind: Text) -> Callable[[str], object]:
+    return kind.allows if kind.most_bytes else (kind.in_json or kind.pattern).fullmatch
 
 
 @final
@@ -46,9 +51,7 @@ class FieldReader:
         self._is_order_name = name == "client_order_id"
         self._repeats = isinstance(kind, (Amount, Word)) or name in ("symbol", "account")
         self._known: dict[object, object] = {}
-        self._match: Callable[[str], object] | None = (
-            (kind.in_json or kind.pattern).fullmatch if isinstance(kind, Text) else None
-        )
+        self._match: Callable[[str], object] | None = _matcher(kind) if isinstance(kind, Text) else None
 
     def read(self, value: Any) -> object:
         """The value in the command. Raises InvalidCommandError, which names the field."""
@@ -70,7 +73,7 @@ class FieldReader:
     def _checked(self, value: Any) -> object:
         match = self._match
         if match is not None:
-            if match(value) is None:
+            if not match(value):
                 noun = self._kind.noun if isinstance(self._kind, Text) else ""
                 raise self._invalid(f"{shown(value)} is not {f'a valid {noun}' if noun else 'valid'}")
             return value
@@ -83,6 +86,11 @@ class FieldReader:
             return self._read_amount(value, self._kind.lowest)
         if isinstance(self._kind, Accounts):
             return self._read_accounts(value)
+        if isinstance(self._kind, Items):
+            try:
+                return read_items(self._kind, value)
+            except ValueError as error:
+                raise self._invalid(str(error)) from error
         if isinstance(self._kind, Whole) and not self._kind.lowest <= value <= self._kind.highest:
             text = str(value) if value.bit_length() <= 128 else "the integer"
             raise self._invalid(f"{text} is out of range")

@@ -22,7 +22,7 @@ from raftbook.vocabulary.commands import (
     NewOrder,
     Uncross,
 )
-from raftbook.vocabulary.fields import fields_of
+from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind, fields_of
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     MOST_LIST_ORDERS,
@@ -36,19 +36,27 @@ from raftbook.vocabulary.types import (
 )
 
 
+def _with_any_price(kind: Kind) -> Kind:
+    return kind._replace(lowest=ANY_NUMBER) if isinstance(kind, Amount) and kind.is_price else kind
+
+
 @final
 class _FormReader:
     """How to read the forms of one class."""
 
     __slots__ = ("command", "fields", "first", "is_order", "names_order")
 
-    def __init__(self, form: type[Form]) -> None:
+    def __init__(self, form: type[Form], any_price: bool) -> None:
         self.command = command = COMMANDS[str(form.__struct_config__.tag)]
         self.is_order = command is NewOrder
         self.names_order = "order_id" in command._fields
         declared = fields_of(command)
         self.fields = [
-            FieldReader(field.name, field.kind, may_be_null=field.is_optional or (command, field.name) in HAVE_DEFAULTS)
+            FieldReader(
+                field.name,
+                _with_any_price(field.kind) if any_price else field.kind,
+                may_be_null=field.is_optional or (command, field.name) in HAVE_DEFAULTS,
+            )
             for field in declared
         ]
         self.first: i64 = form.__struct_fields__.index(declared[0].name)
@@ -56,7 +64,7 @@ class _FormReader:
 
 
 _READERS: Final[dict[type[Form], _FormReader]] = {}
-_ORDER_READER: Final = _FormReader(FORMS["new"])
+_READERS_OF_ANY_PRICE: Final[dict[type[Form], _FormReader]] = {}
 _UNSET: Final[object] = UNSET
 _LIMIT: Final = OrderType.LIMIT
 _MARKET: Final = OrderType.MARKET
@@ -75,19 +83,27 @@ _new_tuple: Final[Any] = tuple.__new__
 _SYMBOL: Final = FieldReader("symbol", SYMBOL.kind, may_be_null=False)
 
 
+def _reader(form: type[Form], any_price: bool) -> _FormReader:
+    readers = _READERS_OF_ANY_PRICE if any_price else _READERS
+    reader = readers.get(form)
+    if reader is None:
+        reader = readers[form] = _FormReader(form, any_price)
+    return reader
+
+
 def command_from_values(
     form: type[Form],
     given: tuple[Any, ...],
     generate_client_order_id: Callable[[], str] | None,
     admit: Admit | None = None,
+    any_price: bool = False,
 ) -> Command:
     """The command of a form whose fields have these values.
 
-    Raises InvalidCommandError. Without `admit`, it refuses every condition.
+    Raises InvalidCommandError. Without `admit`, it refuses every condition. Without `any_price`, which is for
+    contracts, it refuses an order whose price is not above zero.
     """
-    reader = _READERS.get(form)
-    if reader is None:
-        reader = _READERS[form] = _FormReader(form)
+    reader = _reader(form, any_price)
     values: list[Any] = [None] * len(reader.fields)
     index: i64 = reader.first
     for field in reader.fields:
@@ -100,7 +116,7 @@ def command_from_values(
     elif reader.names_order:
         _complete_change(values)
     elif reader.command is NewList:
-        _complete_list(values, generate_client_order_id)
+        _complete_list(values, generate_client_order_id, _reader(FORMS["new"], any_price))
     else:
         _complete(reader.command, values)
     # What `command(*values)` does, in half the time.
@@ -139,7 +155,7 @@ def _complete_order(values: list[Any], generate_client_order_id: Callable[[], st
     values[_POST_ONLY] = values[_POST_ONLY] or False
 
 
-def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
+def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str] | None, reader: _FormReader) -> None:
     """Fills in defaults, and reads the orders. `values` are in the order of the fields of NewList."""
     symbol, account, name, list_type, items, not_after = values
     if name is None:
@@ -153,7 +169,7 @@ def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str
     for place, item in enumerate(items):
         defaults = {"symbol": symbol, "account": account, "client_order_id": id_in_list(name, place)}
         try:
-            orders.append(_order_of_list(item, defaults, is_exit=place > 0 and list_type is not ListType.OCO))
+            orders.append(_order_of_list(reader, item, defaults, is_exit=place > 0 and list_type is not ListType.OCO))
         except InvalidCommandError as error:
             raise of_list_order(place, error) from error
     values[:] = [symbol, account, name, list_type, tuple(orders), not_after]
@@ -164,9 +180,9 @@ def id_in_list(client_list_id: str, place: int) -> str:
     return f"{client_list_id}-{place + 1}"
 
 
-def _order_of_list(item: object, defaults: dict[str, Any], *, is_exit: bool) -> NewOrder:
+def _order_of_list(reader: _FormReader, item: object, defaults: dict[str, Any], *, is_exit: bool) -> NewOrder:
     values: list[Any] = []
-    for name, field in zip(NewOrder._fields, _ORDER_READER.fields, strict=True):
+    for name, field in zip(NewOrder._fields, reader.fields, strict=True):
         given = getattr(item, name, None)
         values.append(defaults.get(name) if given is None or given is _UNSET else field.read(given))
     if is_exit and values[_QUANTITY] is None and values[_SPEND] is None and values[_PROCEEDS] is None:

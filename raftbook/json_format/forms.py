@@ -14,6 +14,7 @@ from msgspec import UNSET, Meta, Raw, UnsetType
 
 from raftbook.json_format.fields import MAX_VALID_FOR_S
 from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, NUMBER_SYNTAX
+from raftbook.json_format.typed.schedule_items import schema_of_items
 from raftbook.vocabulary.commands import (
     COMMANDS,
     OF_TRADERS,
@@ -27,8 +28,8 @@ from raftbook.vocabulary.commands import (
     ReplaceOrder,
     Uncross,
 )
-from raftbook.vocabulary.fields import Accounts, Amount, Field, Orders, Word, fields_of, pattern_of, schema
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_LIST_ORDERS
+from raftbook.vocabulary.fields import Accounts, Amount, Field, Items, Orders, Word, fields_of, pattern_of, schema
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_LIST_ORDERS, NEWEST_LEVEL
 
 
 class Conditions(NamedTuple):
@@ -63,6 +64,9 @@ _LEAST_NUMBER: Final = 10.0**-MAX_DECIMALS
 
 
 def _number_schema(kind: Amount, *, is_optional: bool) -> dict[str, Any]:
+    if kind.is_price:
+        description = f"{kind.description} It is above zero, except in a contract."
+        kind = kind._replace(description=description, lowest=kind.lowest_at(NEWEST_LEVEL))
     sign = "-?" if kind.lowest < 0 else _ABOVE_ZERO if kind.lowest else ""
     text = {
         "type": "string",
@@ -87,6 +91,8 @@ def _form_field(field: Field, *, is_optional: bool) -> tuple[str, Any, Any] | tu
         hint = Annotated[str, schema(kind)]
     elif isinstance(kind, Accounts):
         hint = Annotated[list[str], schema(kind)]
+    elif isinstance(kind, Items):
+        hint = Annotated[list[Any], Meta(extra_json_schema=schema_of_items(kind))]
     elif isinstance(kind, Orders):
         orders: Any = list
         hint = Annotated[orders[LIST_ORDER], Meta(extra_json_schema={"minItems": 1, "maxItems": MOST_LIST_ORDERS})]

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from raftbook.json_format.numbers import decimal_text
+from raftbook.json_format.numbers import decimal_text, price_text
 from raftbook.json_format.views import Json, indication_to_json, instrument_to_json, levels_to_json
 from raftbook.market_data import MarketUpdate
 from raftbook.market_data.candles import Candle
@@ -59,7 +59,7 @@ def _snapshot_to_json(channel: str, book: OrderBook, log_index: int, timestamp: 
         "asks": [],
     }
     if book.last_price is not None:
-        json["last_price"] = decimal_text(book.last_price, book.instrument.price_decimals)
+        json["last_price"] = price_text(book.last_price, book.instrument)
     if book.status is TradingStatus.AUCTION:
         json["indication"] = indication_to_json(book.indication, book.instrument)
     return json
@@ -70,7 +70,7 @@ def level3_order_to_json(order: tuple[int, int, int], instrument: Instrument) ->
     order_id, price, quantity = order
     return {
         "order_id": order_id,
-        "price": decimal_text(price, instrument.price_decimals),
+        "price": price_text(price, instrument),
         "quantity": decimal_text(quantity, instrument.quantity_decimals),
     }
 
@@ -94,10 +94,10 @@ def book_update_to_json(update: MarketUpdate, instrument: Instrument, first_sequ
     """
     bids: list[list[str]] = []
     asks: list[list[str]] = []
-    price_decimals, quantity_decimals = instrument.price_decimals, instrument.quantity_decimals
+    floor, price_decimals, quantity_decimals = instrument.floor, instrument.price_decimals, instrument.quantity_decimals
     for side, price, quantity, _ in update.levels:
         (bids if side is _BUY else asks).append(
-            [decimal_text(price, price_decimals), decimal_text(quantity, quantity_decimals)]
+            [decimal_text(price + floor, price_decimals), decimal_text(quantity, quantity_decimals)]
         )
     return _update_to_json(BOOK, update, instrument, first_sequence, {"bids": bids, "asks": asks})
 
@@ -108,7 +108,7 @@ def level3_update_to_json(update: MarketUpdate, instrument: Instrument, first_se
         {
             "order_id": change.order_id,
             "side": change.side.label,
-            "price": decimal_text(change.price, instrument.price_decimals),
+            "price": price_text(change.price, instrument),
             "quantity": decimal_text(change.quantity, instrument.quantity_decimals),
             "to_back": change.to_back,
         }
@@ -132,7 +132,7 @@ def _update_to_json(
     if update.indication is not None:
         json["indication"] = indication_to_json(update.indication, instrument)
     if update.trades:
-        json["last_price"] = decimal_text(update.trades[-1].price, instrument.price_decimals)
+        json["last_price"] = price_text(update.trades[-1].price, instrument)
     return json
 
 
@@ -151,7 +151,7 @@ def public_trade_to_json(trade: Trade, instrument: Instrument) -> Json:
         "log_index": trade.log_index,
         "timestamp": trade.timestamp,
         "trade_id": trade.trade_id,
-        "price": decimal_text(trade.price, instrument.price_decimals),
+        "price": price_text(trade.price, instrument),
         "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
         "taker_side": trade.taker_side.label,
         "maker_order_id": trade.maker_order_id,
@@ -174,13 +174,13 @@ def candles_to_json(
 
 
 def candle_to_json(candle: Candle, instrument: Instrument) -> Json:
-    prices, quantities = instrument.price_decimals, instrument.quantity_decimals
+    quantities = instrument.quantity_decimals
     return {
         "start": candle.start,
-        "open": decimal_text(candle.open, prices),
-        "high": decimal_text(candle.high, prices),
-        "low": decimal_text(candle.low, prices),
-        "close": decimal_text(candle.close, prices),
+        "open": price_text(candle.open, instrument),
+        "high": price_text(candle.high, instrument),
+        "low": price_text(candle.low, instrument),
+        "close": price_text(candle.close, instrument),
         "volume": decimal_text(candle.volume, quantities),
         "taker_buy_volume": decimal_text(candle.taker_buy_volume, quantities),
         "trade_count": candle.trade_count,

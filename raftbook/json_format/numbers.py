@@ -8,10 +8,13 @@ from __future__ import annotations
 
 import re
 from functools import lru_cache
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from raftbook.json_format.typed.typed_numbers import doubt_about
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
+
+if TYPE_CHECKING:
+    from raftbook.vocabulary.records import Instrument
 
 MAX_NUMBER_CHARACTERS: Final = 64
 
@@ -71,6 +74,11 @@ def decimal_text(units: int, decimals: int) -> str:
     if len(digits) > decimals:
         return f"{digits[:-decimals]}.{digits[-decimals:]}"
     return f"0.{digits:0>{decimals}}"
+
+
+def price_text(price: int, instrument: Instrument) -> str:
+    """The real price of one that the engine has. Those of a contract count from its floor."""
+    return decimal_text(price + (instrument.floor_price or 0), instrument.price_decimals)
 
 
 def average_price(notional: int, quantity: int, decimals: int) -> str:

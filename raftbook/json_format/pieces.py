@@ -72,7 +72,7 @@ def write_decimal(out: BytesWriter, units: i64, decimals: i64) -> None:
 
 
 def escaped(text: bytes) -> bytes:
-    """Printable ASCII for JSON."""
+    """Text without control characters, for JSON."""
     if 34 in text or 92 in text:
         return text.replace(b"\\", b"\\\\").replace(b'"', b'\\"')
     return text

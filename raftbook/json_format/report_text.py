@@ -16,6 +16,7 @@ from raftbook.json_format.pieces import IS_COMPILED, NO_PIECE, Piece, escaped, w
 from raftbook.json_format.shapes import (
     ANY_INTEGER,
     AVERAGED,
+    BOUND,
     COMMAND_SHAPES,
     DETAIL,
     ESCAPED,
@@ -25,6 +26,7 @@ from raftbook.json_format.shapes import (
     FLAG,
     INLINE,
     INTEGER,
+    ITEMS,
     JOINED,
     NOT_AFTER,
     NUMBER,
@@ -39,9 +41,10 @@ from raftbook.json_format.shapes import (
     WORDS,
     Shape,
 )
+from raftbook.json_format.typed.schedule_items import write_items
 from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
 from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, are_orders, encode_plain
+from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, are_orders, decode_plain, encode_plain
 from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection
 from raftbook.vocabulary.execution import APART
 from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
@@ -52,7 +55,15 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.vocabulary.execution import Execution
-    from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, Instrument, KeyRecord
+    from raftbook.vocabulary.records import (
+        AccountRecord,
+        AssetRecord,
+        BalanceRecord,
+        Instrument,
+        KeyRecord,
+        PositionRecord,
+        Schedule,
+    )
 
 _LABELS: Final = [b""] + [f'{{"event":"{kind.label}"'.encode() for kind in EventKind]
 
@@ -64,7 +75,7 @@ _SLOTS: Final = 4_093
 def _write_average(out: BytesWriter, notional: int, quantity: int, decimals: int) -> None:
     units, places = average_units(notional, quantity, decimals)
     out.write(b',"average_price":"')
-    if units <= MAX_INTEGER:
+    if 0 <= units <= MAX_INTEGER:
         write_decimal(out, units, places)
     else:
         out.write(decimal_text(units, places).encode())
@@ -82,6 +93,7 @@ class EventText:
     __slots__ = (
         "_accepted_head",
         "_decimals",
+        "_floor",
         "_instrument_count",
         "_instruments",
         "_log_index",
@@ -130,7 +142,8 @@ class EventText:
         """Whether the next symbol is written. A record in an event leaves it out if the event has it."""
         self._decimals = bytes(AVERAGED + 1)
         """How many decimals a number has, by its kind."""
-        self._pieces = _pieces_for(self._decimals)
+        self._floor: i64 = 0
+        self._pieces = _pieces_for(self._decimals, 0)
         self._log_index: i64 = NONE
         self._time: i64 = NONE
         self._place = NO_PIECE
@@ -258,7 +271,8 @@ class EventText:
             self._decimals = bytes(
                 (0, 0, prices, quantities, quantities, notionals, PERCENT_DECIMALS, quantities, notionals)
             )
-            self._pieces = _pieces_for(self._decimals)
+            self._floor = instrument.floor
+            self._pieces = _pieces_for(self._decimals, self._floor)
 
     # The text.
 
@@ -398,9 +412,8 @@ class EventText:
     def _fields(self, out: BytesWriter, shape: Shape, first: i64, end: i64) -> None:
         """The fields from `first` to before `end`, each with a comma in front."""
         raw, names, kinds = self.raw, shape.names, shape.kinds
-        at, index = self.at, first
+        at, index, follows_value = self.at, first, False
         filled: i64 = 0
-        follows_value = False
         while index < end:
             value: i64 = raw[at]
             if value in (NIL, FALSE):
@@ -426,6 +439,8 @@ class EventText:
                 if kind == INTEGER:
                     out.write(names[index])
                     write_whole(out, value)
+                elif self._floor != 0 and kind in (PRICE, AVERAGED):
+                    self._from_floor(out, names[index], kind, value, filled)
                 elif kind != TIP or follows_value:
                     out.write(names[index])
                     write_decimal(out, value, self._decimals[kind])
@@ -445,6 +460,14 @@ class EventText:
             index += 1
             follows_value = True
         self.at = at
+
+    def _from_floor(self, out: BytesWriter, name: bytes, kind: i64, value: int, filled: int) -> None:
+        """A price of a contract, or the notional of an order that has `filled` so much. Both count from the floor."""
+        floor: int = self._floor
+        real = value + (floor if kind == PRICE else floor * filled)
+        out.write(name + decimal_text(real, self._decimals[kind]).encode() + b'"')
+        if kind == AVERAGED and filled > 0:
+            _write_average(out, real, filled, self._decimals[PRICE])
 
     def _field(self, out: BytesWriter, shape: Shape, name: bytes, kind: i64) -> None:
         """A field of one of the other kinds."""
@@ -480,10 +503,14 @@ class EventText:
             mantissa = self._any_integer()
             out.write(decimal_text(mantissa, self._integer()).encode())
             out.append(34)
-        elif kind == FEE:
+        elif kind in (FEE, BOUND):
             out.write(name)
-            out.write(decimal_text(self._any_integer(), FEE_DECIMALS).encode())
+            out.write(
+                decimal_text(self._any_integer(), FEE_DECIMALS if kind == FEE else self._decimals[PRICE]).encode()
+            )
             out.append(34)
+        elif kind == ITEMS:
+            out.write(name + self._items(name[2:-2].decode()))
         elif kind == NOT_AFTER:
             self._not_after = self._any_integer()
         elif kind == DETAIL:
@@ -495,6 +522,11 @@ class EventText:
             assert kind == TEXTS, "refusals are written by themselves"
             out.write(name)
             self._texts(out)
+
+    def _items(self, field: str) -> bytes:
+        begin = self.at
+        self.at = after_fields(self.raw, begin, 1)
+        return _encode_json(write_items(field, decode_plain(self.raw[begin : self.at])))
 
     def _texts(self, out: BytesWriter) -> None:
         left = self._length()
@@ -571,8 +603,9 @@ _ORDER: Final = SHAPES[OrderState]
 _SIDE_AT: Final = OrderState.__struct_fields__.index("side")
 _PRICE_AT: Final = OrderState.__struct_fields__.index("price")
 _ORDER_MEMBER: Final = b',"order":{'
-_PIECES: Final[dict[bytes, list[Piece]]] = {}
-"""By the decimals of their numbers."""
+_PIECES: Final[dict[tuple[bytes, int], list[Piece]]] = {}
+"""By the decimals of their numbers, and the floor of their prices."""
+_MOST_KINDS_OF_PIECES: Final = 1_000
 _REASONS: Final[dict[bytes, bytes]] = {}
 """The JSON of reasons with their details, by their bytes."""
 _MOST_REASONS: Final = 1_000
@@ -586,10 +619,13 @@ _WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
 _TIMES_PASSED: Final = (Reason.EXPIRED.value.encode(), Reason.SUBMISSION_EXPIRED.value.encode())
 
 
-def _pieces_for(decimals: bytes) -> list[Piece]:
-    if decimals not in _PIECES:
-        _PIECES[decimals] = [NO_PIECE] * (_SLOTS + SELL)
-    return _PIECES[decimals]
+def _pieces_for(decimals: bytes, floor: int) -> list[Piece]:
+    pieces = _PIECES.get((decimals, floor))
+    if pieces is None:
+        if len(_PIECES) >= _MOST_KINDS_OF_PIECES:
+            _PIECES.clear()
+        pieces = _PIECES[decimals, floor] = [NO_PIECE] * (_SLOTS + SELL)
+    return pieces
 
 
 def words_of_lateness(reason: str, detail: str, log_time: int, not_after: int) -> str:
@@ -649,7 +685,8 @@ def order_text(raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
 
 
 def record_text(
-    record: Instrument | KeyRecord | AccountRecord | AssetRecord | BalanceRecord, instruments: Mapping[str, Instrument]
+    record: Instrument | KeyRecord | AccountRecord | AssetRecord | BalanceRecord | PositionRecord | Schedule,
+    instruments: Mapping[str, Instrument],
 ) -> bytes:
     """A record as JSON. O(1)."""
     text = _begin(instruments, encode_plain(record))

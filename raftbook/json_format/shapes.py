@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Union, final, get_args, get_
 
 from raftbook.vocabulary.commands import COMMAND_CLASSES
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderState
-from raftbook.vocabulary.fields import Orders, Text, Unit
+from raftbook.vocabulary.fields import Items, Orders, Text, Unit
 from raftbook.vocabulary.records import RECORDS
 from raftbook.vocabulary.types import Number, Reason, SelfTradePrevention
 
@@ -32,7 +32,7 @@ AVERAGED: Final = 8
 """The notional of an order. Its average price follows in JSON, if it has traded."""
 TEXT: Final = 9
 ESCAPED: Final = 10
-"""Printable ASCII. `"` and `\\` need an escape."""
+"""Text without control characters. `"` and `\\` need an escape."""
 SYMBOL: Final = 11
 FLAG: Final = 12
 TEXTS: Final = 13
@@ -60,13 +60,20 @@ ORDERS: Final = 22
 JOINED: Final = 23
 """A word whose text is part of that of the word before it."""
 
+BOUND: Final = 24
+"""A tick size, floor or cap. It counts from zero, and may be below it."""
+ITEMS: Final = 25
+"""An array of a schedule."""
+
 WORD: Final = 32
 """The first of the fields that are words: WORD + n is the n-th of WORDS."""
 
-QUOTED: Final = (PRICE, QUANTITY, TIP, NOTIONAL, PERCENT, FILLED, AVERAGED, TEXT, ESCAPED, SYMBOL, NUMBER, FEE)
+QUOTED: Final = (PRICE, QUANTITY, TIP, NOTIONAL, PERCENT, FILLED, AVERAGED, TEXT, ESCAPED, SYMBOL, NUMBER, FEE, BOUND)
 
 _UNITS: Final = {
     Unit.PRICE: PRICE,
+    Unit.TICK: BOUND,
+    Unit.BOUND: BOUND,
     Unit.QUANTITY: QUANTITY,
     Unit.TIP: TIP,
     Unit.NOTIONAL: NOTIONAL,
@@ -111,6 +118,8 @@ def _kind(name: str, hint: object, integer: int) -> int:
         hint, declared, *_ = get_args(hint)
         if isinstance(declared, Unit):
             return _OF_TRADES.get(name) or _UNITS[declared]
+        if isinstance(declared, Items):
+            return ITEMS
         if isinstance(declared, Orders):
             return ORDERS
         if isinstance(declared, Text) and declared.pattern.search('"\\'):

@@ -7,22 +7,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
 from raftbook.errors import InvalidCommandError, RaftbookError
-from raftbook.json_format.numbers import decimal_text, number_text
+from raftbook.json_format.numbers import decimal_text, number_text, price_text
 from raftbook.json_format.report_text import event_text, order_text, record_text, report_bytes
+from raftbook.json_format.typed.schedule_items import ITEM_FIELDS, write_items
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import COMMANDS, NO_QUANTITY, Command, Malformed, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import encode_event, encode_plain
 from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Event, Indication, OrderState, Trade
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.records import AccountRecord, BalanceRecord, Instrument, KeyRecord
+from raftbook.vocabulary.records import AccountRecord, BalanceRecord, Instrument, KeyRecord, PositionRecord, Schedule
 from raftbook.vocabulary.types import (
     Number,
     TradingStatus,
 )
+
+if TYPE_CHECKING:
+    from raftbook.engine.exchange import Exchange
 
 Json = dict[str, object]
 """A JSON object that `dumps` can write."""
@@ -55,7 +60,28 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus) -> Json:
     return _decode(record_text(instrument, {instrument.symbol: instrument})) | {"status": status.label}
 
 
-def record_to_json(record: KeyRecord | AccountRecord | BalanceRecord) -> Json:
+def listing_to_json(exchange: Exchange, symbol: str) -> Json:
+    """An instrument as it is now: with its schedule, its next step, and the figures of a contract."""
+    book = exchange.books[symbol]
+    instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract
+    json = instrument_to_json(instrument, book.status)
+    if book.volatile_since != NONE:
+        json["volatility_auction_since"] = book.volatile_since
+    if book.calendar is not None:
+        json["schedule"] = record_to_json(book.calendar.schedule)
+        step = next(exchange.coming_steps(symbol), None)
+        if step is not None:
+            json["next_step"] = {"time": step[0], "status": step[1].label}
+    if settlement is not None and contract is not None:
+        json["open_interest"] = decimal_text(contract.open_interest, instrument.quantity_decimals)
+        json["collateral"] = decimal_text(contract.collateral, settlement.quote_decimals)
+        json["position_count"] = len(contract.holders)
+        if contract.settlement_price is not None:
+            json["settlement_price"] = price_text(contract.settlement_price, instrument)
+    return json
+
+
+def record_to_json(record: KeyRecord | AccountRecord | BalanceRecord | PositionRecord | Schedule) -> Json:
     return _decode(record_text(record, {}))
 
 
@@ -87,13 +113,13 @@ def book_to_json(
 
 def levels_to_json(levels: Iterable[Sequence[int]], instrument: Instrument) -> list[list[str]]:
     """[price, quantity] of each level, which begins with both."""
-    prices, quantities = instrument.price_decimals, instrument.quantity_decimals
-    return [[decimal_text(level[0], prices), decimal_text(level[1], quantities)] for level in levels]
+    floor, prices, quantities = instrument.floor, instrument.price_decimals, instrument.quantity_decimals
+    return [[decimal_text(level[0] + floor, prices), decimal_text(level[1], quantities)] for level in levels]
 
 
 def indication_to_json(of: AuctionEvent | Indication, instrument: Instrument) -> Json:
     """What an uncross would do, or did."""
-    json: Json = {} if of.price is None else {"price": decimal_text(of.price, instrument.price_decimals)}
+    json: Json = {} if of.price is None else {"price": price_text(of.price, instrument)}
     json["quantity"] = decimal_text(of.quantity, instrument.quantity_decimals)
     json["imbalance_quantity"] = decimal_text(of.imbalance_quantity, instrument.quantity_decimals)
     if of.imbalance_side is not None:
@@ -129,7 +155,7 @@ def command_to_json(command: Command) -> Json:
     json: Json = {} if isinstance(command, Malformed) else {"op": _OPERATIONS[type(command)]}
     for name, value in zip(command._fields, command, strict=True):
         if value is not None and value is not False:
-            json[name] = _as_json(value)
+            json[name] = write_items(name, cast("Any", value)) if name in ITEM_FIELDS else _as_json(value)
     if "spend" in json or ("proceeds" in json and isinstance(command, NewOrder) and command.quantity == NO_QUANTITY):
         del json["quantity"]
     if isinstance(command, NewList):

@@ -64,6 +64,7 @@ TRADING: Final = 1
 HALTED: Final = 2
 CLOSED: Final = 3
 AUCTION: Final = 4
+ENDED: Final = 5
 
 ACTIVE: Final = 1
 BLOCKED: Final = 2
@@ -118,6 +119,15 @@ LIST_REJECTED: Final = 36
 SESSION_CHANGED: Final = 37
 SESSION_FORGOTTEN: Final = 38
 SESSION_REJECTED: Final = 39
+SCHEDULE_CHANGED: Final = 40
+SCHEDULE_REJECTED: Final = 41
+INSTRUMENT_SETTLED: Final = 42
+POSITION_SETTLED: Final = 43
+SETTLE_REJECTED: Final = 44
+LIMITS_CHANGED: Final = 45
+LIMITS_REJECTED: Final = 46
+BOOK_CLEARED: Final = 47
+CLEAR_REJECTED: Final = 48
 
 ORDER_FILLED: Final = 0
 """An events.OrderFilled begins with it. It is no event."""

@@ -13,7 +13,7 @@ from typing import Any, Final, cast, final
 from librt.strings import BytesWriter
 from mypy_extensions import i64
 
-from raftbook.vocabulary.cbor import ARRAY, decode_item, encode_item, load, write_head, write_item
+from raftbook.vocabulary.cbor import ARRAY, UNSIGNED, decode_item, encode_item, load, write_head, write_item
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
     FIRST_LEVELS,
@@ -31,9 +31,22 @@ from raftbook.vocabulary.commands import (
     SessionCommand,
     SessionLogon,
     SessionRequest,
+    Uncross,
     field_counts,
 )
-from raftbook.vocabulary.fields import Accounts, Amount, Encoded, Field, Flag, Orders, Text, Whole, Word, fields_of
+from raftbook.vocabulary.fields import (
+    Accounts,
+    Amount,
+    Encoded,
+    Field,
+    Flag,
+    Items,
+    Orders,
+    Text,
+    Whole,
+    Word,
+    fields_of,
+)
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
@@ -43,7 +56,9 @@ from raftbook.vocabulary.types import (
     MOST_ACCOUNTS_OF_KEY,
     MOST_LIST_ORDERS,
     NEWEST_LEVEL,
+    VENUE_LEVEL,
     Number,
+    TradingStatus,
 )
 
 COMMAND_VERSION: Final = 1
@@ -112,7 +127,7 @@ def encode_command(command: Command, default_not_after: int | None = None) -> by
     out = BytesWriter()
     write_head(out, ARRAY, 2 + count)
     out.append(COMMAND_VERSION)
-    out.append(form.number)
+    write_head(out, UNSIGNED, form.number)
     for index in range(count):
         field: object = fields[index]
         write_item(out, default_not_after if field is None and index == not_after_at else field)
@@ -238,6 +253,8 @@ def fault_of_tail(order: Command) -> Malformed | None:
 
 def first_level(command: Command) -> int:
     """The feature level from which on the log can have this command."""
+    if _has_value_of_venue(command):
+        return VENUE_LEVEL
     for level in range(NEWEST_LEVEL, 2, -1):
         if field_count(command) not in field_counts(type(command), level - 1):
             return level
@@ -245,6 +262,16 @@ def first_level(command: Command) -> int:
     if name is not None and IDENTIFIER_PATTERN.fullmatch(name) is None:
         return 2
     return FIRST_LEVELS.get(type(command), 1)
+
+
+def _has_value_of_venue(command: Command) -> bool:
+    """Whether an older command has a price or a status that came with VENUE_LEVEL."""
+    for name in ("price", "stop_price"):
+        price: Any = getattr(command, name, None)
+        if price is not None and price[0] <= 0:
+            return True
+    status: Any = getattr(command, "status", None)
+    return status is TradingStatus.ENDED or (status is TradingStatus.AUCTION and isinstance(command, Uncross))
 
 
 class _InvalidFieldError(Exception):
@@ -278,17 +305,19 @@ def _read_value(field: Field, value: object, values: list[object], feature_level
     if isinstance(kind, Text):
         if feature_level == 1 and kind.at_level_1 is not None:
             kind = kind.at_level_1
-        if type(value) is not str or kind.pattern.fullmatch(value) is None:
+        if type(value) is not str or not kind.allows(value):
             raise _InvalidFieldError(f"{name} must be {kind.allowed}")
         return value
+    if isinstance(kind, Items):
+        return _read_items(name, kind, value)
     if isinstance(kind, Encoded):
         if type(value) is not bytes:
             raise _InvalidFieldError(f"{name} must be bytes")
         return value
     if isinstance(kind, Word):
-        return _read_word(name, kind, value)
+        return _read_word(name, kind, value, feature_level)
     if isinstance(kind, Amount):
-        return _read_number(name, kind.lowest, value)
+        return _read_number(name, kind.lowest_at(feature_level), value)
     if isinstance(kind, Flag):
         if type(value) is not bool:
             raise _InvalidFieldError(f"{name} must be true or false")
@@ -339,11 +368,24 @@ def _members_of(enum: Any) -> dict[int, Any]:
     return {int(member): member for member in enum}
 
 
-def _read_word(name: str, kind: Word, value: object) -> object:
+def _read_items(name: str, kind: Items, value: object) -> object:
+    try:
+        return kind.read(value)
+    except ValueError:
+        raise _InvalidFieldError(f"{name} must be an array of 1 to {kind.most} {kind.noun}") from None
+
+
+def no_word(name: str) -> str:
+    return f"{name} is none of the numbers that version 1 knows"
+
+
+def _read_word(name: str, kind: Word, value: object, feature_level: int) -> object:
     enum: Any = type(kind.members[0])
     member = _members_of(enum).get(value) if type(value) is int else None
-    if member is None:
-        raise _InvalidFieldError(f"{name} is none of the numbers that version 1 knows")
+    if member is None or (feature_level < VENUE_LEVEL and member is TradingStatus.ENDED):
+        raise _InvalidFieldError(no_word(name))
+    if feature_level < VENUE_LEVEL and kind.at_level_3 is not None:
+        kind = kind.at_level_3
     if member not in kind.members:
         raise _InvalidFieldError(kind.fault)
     return member

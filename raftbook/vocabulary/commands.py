@@ -19,6 +19,7 @@ from msgspec import defstruct
 from raftbook.vocabulary.fields import (
     ANY_NUMBER,
     LABEL,
+    TITLE,
     Account,
     Added,
     Address,
@@ -27,8 +28,11 @@ from raftbook.vocabulary.fields import (
     ClientListId,
     ClientOrderId,
     Count,
+    Days,
     Decimals,
+    Duration,
     Encoded,
+    Holidays,
     Index,
     Invitation,
     KeyAccounts,
@@ -36,9 +40,11 @@ from raftbook.vocabulary.fields import (
     KeyName,
     NodeId,
     Note,
+    Offsets,
     OrderId,
     Orders,
     Origin,
+    Phases,
     PublicKey,
     Reference,
     StatusAfterAuction,
@@ -46,6 +52,7 @@ from raftbook.vocabulary.fields import (
     Text,
     Time,
     Timeout,
+    TimeZone,
     Whole,
     Word,
     fields_of,
@@ -70,6 +77,10 @@ from raftbook.vocabulary.types import (
     Trigger,
 )
 
+_PRICE: Final = Amount("The limit price, a multiple of the tick size.", "100.25", is_price=True)
+_STOP_PRICE: Final = Amount("A trade at or through this price triggers the stop.", "99.50", is_price=True)
+_FLOOR_PRICE: Final = Amount("Makes a contract: the lowest price at which it can be settled.", "0", lowest=ANY_NUMBER)
+_CAP_PRICE: Final = Amount("The highest price at which a contract can be settled.", "1", lowest=ANY_NUMBER)
 _MAKER_FEE: Final = Amount(
     "In percent of what a trade costs. Default: 0. The maker gets a negative fee.",
     "0.05",
@@ -80,6 +91,10 @@ _TAKER_FEE: Final = Amount(
     "In percent of what a trade costs. Default: 0.", "0.1", lowest=0, unit="percent as a decimal number"
 )
 _FEE_ASSET: Final = Added(4, "With `received`, a buyer pays its fee in the asset that it buys. Default: quote.")
+_MIN_QUANTITY: Final = Amount("The smallest quantity of an order.", "1")
+_MAX_QUANTITY: Final = Amount("The largest quantity of an order.", "10000")
+_MIN_NOTIONAL: Final = Amount("The smallest price times quantity.", "10")
+_MAX_NOTIONAL: Final = Amount("The largest price times quantity.", "100000")
 _PRICE_BAND: Final = Amount(
     "How far an order's price may be from the last trade, in percent. A trade outside the band starts an auction.",
     "5",
@@ -113,11 +128,11 @@ class NewOrder(NamedTuple):
     side: Side
     order_type: OrderType
     time_in_force: TimeInForce
-    price: Annotated[Number, Amount("The limit price, a multiple of the tick size.", "100.25")] | None
+    price: Annotated[Number, _PRICE] | None
     quantity: Annotated[Number, Amount("The quantity, a multiple of the lot size.", "5")]
     post_only: bool = False
     not_after: Time | None = None
-    stop_price: Annotated[Number, Amount("A trade at or through this price triggers the stop.", "99.50")] | None = None
+    stop_price: Annotated[Number, _STOP_PRICE] | None = None
     display_quantity: (
         Annotated[Number, Amount("For an iceberg order: how much of it the book shows at a time.", "1")] | None
     ) = None
@@ -201,10 +216,10 @@ class ReplaceOrder(NamedTuple):
     account: Account
     order_id: OrderId | None
     client_order_id: ClientOrderId | None
-    price: Annotated[Number, Amount("The limit price, a multiple of the tick size.", "100.25")] | None
+    price: Annotated[Number, _PRICE] | None
     quantity: Annotated[Number, Amount("The new quantity, with what has traded. 0 cancels it.", "5", lowest=0)] | None
     not_after: Time | None = None
-    stop_price: Annotated[Number, Amount("A trade at or through this price triggers the stop.", "99.50")] | None = None
+    stop_price: Annotated[Number, _STOP_PRICE] | None = None
     display_quantity: (
         Annotated[Number, Amount("The new displayed quantity. 0 shows the whole order.", "1", lowest=0)] | None
     ) = None
@@ -216,6 +231,8 @@ class AddInstrument(NamedTuple):
 
     With `base_asset` and `quote_asset`, orders are backed by money. An instrument that has no assets yet can be given
     them while it is closed and has no open orders.
+
+    With `floor_price`, `cap_price` and `quote_asset`, it is a contract: accounts have positions until it is settled.
     """
 
     symbol: Symbol
@@ -224,9 +241,9 @@ class AddInstrument(NamedTuple):
     tick_size: Annotated[Number, Amount("The smallest step. Default: one unit of the last decimal place.", "0.01")]
     lot_size: Annotated[Number, Amount("The smallest step. Default: one unit of the last decimal place.", "1")]
     not_after: Time | None = None
-    min_quantity: Annotated[Number, Amount("The smallest quantity of an order.", "1")] | None = None
-    max_quantity: Annotated[Number, Amount("The largest quantity of an order.", "10000")] | None = None
-    min_notional: Annotated[Number, Amount("The smallest price times quantity.", "10")] | None = None
+    min_quantity: Annotated[Number, _MIN_QUANTITY] | None = None
+    max_quantity: Annotated[Number, _MAX_QUANTITY] | None = None
+    min_notional: Annotated[Number, _MIN_NOTIONAL] | None = None
     price_band: Annotated[Number, _PRICE_BAND] | None = None
     market_protection: Annotated[Number, _MARKET_PROTECTION] | None = None
     max_open_orders: Count | None = None
@@ -236,8 +253,11 @@ class AddInstrument(NamedTuple):
     maker_fee: Annotated[Number, _MAKER_FEE] | None = None
     taker_fee: Annotated[Number, _TAKER_FEE] | None = None
     fee_account: Account | None = None
-    max_notional: Annotated[Number, Amount("The largest price times quantity.", "100000")] | None = None
+    max_notional: Annotated[Number, _MAX_NOTIONAL] | None = None
     fee_asset: Annotated[FeeAsset, Word(FeeAsset), _FEE_ASSET] | None = None
+    floor_price: Annotated[Number, _FLOOR_PRICE, Added(4)] | None = None
+    cap_price: Annotated[Number, _CAP_PRICE, Added(4)] | None = None
+    title: Annotated[str, TITLE, Added(4, "What it is, in words for people.")] | None = None
 
 
 class SetStatus(NamedTuple):
@@ -395,6 +415,53 @@ class CancelAfter(NamedTuple):
     not_after: Time | None = None
 
 
+class SetSchedule(NamedTuple):
+    """Replaces the whole schedule of an instrument. Without any of the optional fields, it removes the schedule.
+
+    The `phases` apply on the `days` that are no `holidays`, in the `time_zone`. A volatility auction ends after
+    `volatility_auction_s`, and the instrument at `end_time`. The node that takes the command adds the `offsets`.
+    """
+
+    symbol: Symbol
+    time_zone: TimeZone | None = None
+    days: Days | None = None
+    holidays: Holidays | None = None
+    phases: Phases | None = None
+    volatility_auction_s: Duration | None = None
+    end_time: Time | None = None
+    offsets: Offsets | None = None
+    not_after: Time | None = None
+
+
+class Settle(NamedTuple):
+    """Ends a contract that is not open, and pays its holders. This cannot be undone."""
+
+    symbol: Symbol
+    price: Annotated[Number, Amount("The result: a price from the floor to the cap.", "1", lowest=ANY_NUMBER)]
+    not_after: Time | None = None
+
+
+class SetLimits(NamedTuple):
+    """Changes the limits of an instrument. A limit that is missing stays, and 0 removes one. Open orders stay."""
+
+    symbol: Symbol
+    min_quantity: Annotated[Number, _MIN_QUANTITY._replace(lowest=0)] | None = None
+    max_quantity: Annotated[Number, _MAX_QUANTITY._replace(lowest=0)] | None = None
+    min_notional: Annotated[Number, _MIN_NOTIONAL._replace(lowest=0)] | None = None
+    max_notional: Annotated[Number, _MAX_NOTIONAL._replace(lowest=0)] | None = None
+    price_band: Annotated[Number, _PRICE_BAND._replace(lowest=0)] | None = None
+    market_protection: Annotated[Number, _MARKET_PROTECTION._replace(lowest=0)] | None = None
+    max_open_orders: Index | None = None
+    not_after: Time | None = None
+
+
+class ClearBook(NamedTuple):
+    """Cancels all orders of an instrument, of all accounts. Its status stays."""
+
+    symbol: Symbol
+    not_after: Time | None = None
+
+
 class Malformed(NamedTuple):
     """Stands for bytes in the log that are not a command. The engine refuses it."""
 
@@ -426,6 +493,10 @@ Command = (
     | SetAccountStatus
     | CancelAfter
     | NewList
+    | SetSchedule
+    | Settle
+    | SetLimits
+    | ClearBook
     | Malformed
 )
 
@@ -486,6 +557,10 @@ TABLE: Final = (
     Row(21, "set_account_status", SetAccountStatus, 3, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
     Row(22, "cancel_after", CancelAfter, 3, Role.TRADE, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
     Row(23, "new_list", NewList, 4, Role.TRADE, True, Route.SYMBOL, EventKind.LIST_REJECTED),
+    Row(24, "set_schedule", SetSchedule, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.SCHEDULE_REJECTED),
+    Row(25, "settle", Settle, 4, Role.ADMIN, True, Route.SYMBOL, EventKind.SETTLE_REJECTED),
+    Row(26, "set_limits", SetLimits, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.LIMITS_REJECTED),
+    Row(27, "clear_book", ClearBook, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.CLEAR_REJECTED),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
@@ -500,7 +575,7 @@ OF_TRADERS: Final[tuple[type[Any], ...]] = tuple(row.kind for row in TABLE if ro
 FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},
     ReplaceOrder: {6: 1, 9: 1},
-    AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4},
+    AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4},
 }
 """The numbers of fields that a command may have, each with the first feature level that allows it.
 

@@ -12,6 +12,8 @@ from raftbook.vocabulary.command_bytes import (
     COMMAND_FIELDS,
     NOT_OF_ITS_LIST,
     belongs_to_list,
+    decode_command,
+    encode_command,
     fault_of_tail,
     field_count,
 )
@@ -26,8 +28,11 @@ from raftbook.vocabulary.commands import (
     NewOrder,
     ReplaceOrder,
     Run,
+    SetLimits,
+    SetSchedule,
+    Settle,
 )
-from raftbook.vocabulary.fields import Amount, Field, Flag, Orders, Text, Time, Whole, Word
+from raftbook.vocabulary.fields import Amount, Field, Flag, Items, Orders, Text, Time, Whole, Word
 from raftbook.vocabulary.types import CLIENT_LIST_ID_PATTERN, MAX_DECIMALS, MAX_INTEGER, MOST_LIST_ORDERS, Number
 
 _MOST_CHARACTERS: Final = 10_000
@@ -69,6 +74,8 @@ def converted(command: Command) -> Command:
         result = fault_of_tail(result) or result
     elif kind is NewList:
         result = _with_converted_orders(result)
+    elif kind is SetSchedule or kind is SetLimits or kind is Settle:
+        result = decode_command(encode_command(result))  # It checks the ranges.
     typed: Command = result
     return typed
 
@@ -117,6 +124,8 @@ class _Converter:
             self.convert, self.expected = {None: False, False: False, True: True}.__getitem__, "True or False"
         elif isinstance(kind, Orders):
             self.convert, self.expected = _orders, f"a tuple of 2 or {MOST_LIST_ORDERS} NewOrder"
+        elif isinstance(kind, Items):
+            self.convert, self.expected = kind.read, f"a tuple of 1 to {kind.most} {kind.noun}"
         else:
             self.convert, self.expected = _texts, "a tuple of strings"
 

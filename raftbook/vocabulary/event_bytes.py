@@ -136,7 +136,7 @@ def write_refused_command(out: BytesWriter, raw: bytes, at: i64) -> None:
     """Write the valid command that begins there, as `[type number, field, …]`."""
     length: i64 = head_at(raw, at, ARRAY) - 2
     at += HEAD_SIZES[raw[at]] + 1  # After the version.
-    missing = max(0, _LEAST_FIELDS[raw[at]] - length)
+    missing = max(0, _LEAST_FIELDS[head_at(raw, at, UNSIGNED)] - length)
     write_array_head(out, 1 + length + missing)
     _copy_items(out, raw, at, 1 + length)
     for _ in range(missing):

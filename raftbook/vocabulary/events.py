@@ -1,14 +1,14 @@
 """Events: what happened, in the order in which it happened. They are the engine's only output.
 
 Every event begins with its `kind`, and has plain values. Prices and quantities are integers in the instrument's units.
-json_format turns them into decimal strings.
+The prices of a contract count from its floor. json_format turns them into decimal strings of the real prices.
 
 They are msgspec structs, which take half as long to make as named tuples. An event cannot be part of a reference cycle,
 because it holds only immutable values. So the garbage collector need not scan it (`gc=False`).
 
 `sequence` counts a symbol's events without gaps. It is None if the event belongs to no known symbol, or answers a
 repeated submission, which changes nothing. `log_index` is the place of the entry in the ordered log, `timestamp` its
-log time in nanoseconds.
+log time in nanoseconds. What a schedule causes has the time of its step, which may be earlier.
 """
 
 from __future__ import annotations
@@ -35,7 +35,15 @@ from raftbook.vocabulary.fields import (
     Time,
     Tip,
 )
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord, SessionRecord
+from raftbook.vocabulary.records import (
+    AccountRecord,
+    AssetRecord,
+    Instrument,
+    KeyRecord,
+    NodeRecord,
+    Schedule,
+    SessionRecord,
+)
 from raftbook.vocabulary.types import (
     EventKind,
     ListType,
@@ -195,7 +203,7 @@ class MassCanceled(Struct, frozen=True, array_like=True, gc=False):
 
 
 class InstrumentEvent(Struct, frozen=True, array_like=True, gc=False):
-    """An instrument was added, or its status changed. A change that nobody asked for has a `reason`."""
+    """An instrument was added, or its status or its limits changed. A change that nobody asked for has a `reason`."""
 
     kind: EventKind
     symbol: Symbol
@@ -324,6 +332,62 @@ class AccountEvent(Struct, frozen=True, array_like=True, gc=False):
     credit_limit: Number | None = None
 
 
+class ScheduleEvent(Struct, frozen=True, array_like=True, gc=False):
+    """An instrument has a new schedule. If the event has none of its fields, the schedule was removed."""
+
+    kind: EventKind
+    symbol: Symbol
+    sequence: Index
+    log_index: Index
+    timestamp: Time
+    schedule: Schedule
+
+
+class SettlementEvent(Struct, frozen=True, array_like=True, gc=False):
+    """A contract was settled at `price`. Its holders are paid from this entry on.
+
+    With `duplicate`, the event answers a repeated command, and nothing changed.
+    """
+
+    kind: EventKind
+    symbol: Symbol
+    sequence: Index | None
+    log_index: Index
+    timestamp: Time
+    price: Price
+    duplicate: bool = False
+
+
+class PositionEvent(Struct, frozen=True, array_like=True, gc=False):
+    """An account got `amount` of the asset for its position of `quantity` in a contract that was settled at `price`.
+
+    `profit` is the amount less all that the account has paid in this contract. The event has no sequence, since the
+    market does not see it.
+    """
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    symbol: Symbol
+    account: Account
+    price: Number
+    quantity: Number
+    asset: Asset
+    amount: Number
+    profit: Number
+
+
+class BookCleared(Struct, frozen=True, array_like=True, gc=False):
+    """Ends a `clear_book`, after the events of the canceled orders."""
+
+    kind: EventKind
+    symbol: Symbol
+    sequence: Index
+    log_index: Index
+    timestamp: Time
+    canceled_count: Index
+
+
 class SessionEvent(Struct, frozen=True, array_like=True, gc=False):
     """A FIX session changed, or was forgotten. A request of a session has only the events of its command."""
 
@@ -400,6 +464,10 @@ Event = (
     | AccountEvent
     | SessionEvent
     | SessionRejection
+    | ScheduleEvent
+    | SettlementEvent
+    | PositionEvent
+    | BookCleared
 )
 
 
@@ -444,5 +512,14 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     SessionEvent,  # session_changed
     SessionEvent,  # session_forgotten
     SessionRejection,
+    ScheduleEvent,  # schedule_changed
+    Rejection,  # schedule_rejected
+    SettlementEvent,  # instrument_settled
+    PositionEvent,  # position_settled
+    Rejection,  # settle_rejected
+    InstrumentEvent,  # limits_changed
+    Rejection,  # limits_rejected
+    BookCleared,
+    Rejection,  # clear_rejected
 )
 """By the number of the event's kind."""

@@ -24,13 +24,14 @@ from typing import (
     get_type_hints,
 )
 
-from msgspec import Meta
+from msgspec import Meta, ValidationError, convert
 
 from raftbook.vocabulary.types import (
     ADDRESS_PATTERN,
     ALL_ACCOUNTS,
     CLIENT_LIST_ID_PATTERN,
     CLIENT_ORDER_ID_PATTERN,
+    DAY_S,
     IDENTIFIER_PATTERN,
     INVITATION_PATTERN,
     KEY_ID_PATTERN,
@@ -46,7 +47,11 @@ from raftbook.vocabulary.types import (
     PUBLIC_KEY_PATTERN,
     REACHABLE_ADDRESS_PATTERN,
     SYMBOL_PATTERN,
+    TIME_ZONE_PATTERN,
+    TITLE_PATTERN,
+    VENUE_LEVEL,
     TradingStatus,
+    Weekday,
 )
 
 if TYPE_CHECKING:
@@ -68,6 +73,11 @@ class Text(NamedTuple):
     """What the log may have at feature level 1, if that is less."""
     in_json: re.Pattern[str] | None = None
     """What JSON may have, if that is less than in the log."""
+    most_bytes: int = 0
+    """In UTF-8, if the pattern allows more than ASCII."""
+
+    def allows(self, text: str) -> bool:
+        return self.pattern.fullmatch(text) is not None and not 0 < self.most_bytes < len(text.encode())
 
 
 class Whole(NamedTuple):
@@ -88,16 +98,22 @@ class Amount(NamedTuple):
     example: str
     lowest: int = 1
     unit: str = "a decimal number"
+    is_price: bool = False
+    """The price of an order can be any number in a contract. So it can in the log, from VENUE_LEVEL on."""
+
+    def lowest_at(self, feature_level: int) -> int:
+        return ANY_NUMBER if self.is_price and feature_level >= VENUE_LEVEL else self.lowest
 
 
 class Word:
     """One of these members of an enum: its number in the log, its label in JSON. `fault` is the error in the log if it
-    is another member.
+    is another member. `at_level_3` is what the log may have up to that feature level, if that is less.
     """
 
-    __slots__ = ("fault", "labels", "members")
+    __slots__ = ("at_level_3", "fault", "labels", "members")
 
-    def __init__(self, members: Iterable[Any], fault: str = "") -> None:
+    def __init__(self, members: Iterable[Any], fault: str = "", at_level_3: Word | None = None) -> None:
+        self.at_level_3 = at_level_3
         self.members: tuple[Any, ...] = tuple(members)
         self.labels: dict[str, Any] = {member.label: member for member in self.members}
         self.fault = fault
@@ -119,7 +135,30 @@ class Encoded(NamedTuple):
     """Another command, in the bytes of the log."""
 
 
-Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders | Encoded
+class Items(NamedTuple):
+    """An array of 1 to `most` values of the type `item`. `example` is one of them in JSON."""
+
+    item: Any
+    most: int
+    noun: str
+    example: str
+
+    @property
+    def checked(self) -> Any:
+        """The type with which msgspec checks the array."""
+        array: Any = tuple
+        return Annotated[array[self.item, ...], Meta(min_length=1, max_length=self.most)]
+
+    def read(self, values: object) -> tuple[Any, ...]:
+        """From plain values, as the log has them. Raises ValueError."""
+        try:
+            items: tuple[Any, ...] = convert(values, self.checked)
+        except ValidationError as error:
+            raise ValueError(str(error)) from error
+        return items
+
+
+Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders | Encoded | Items
 
 
 class Added(NamedTuple):
@@ -131,7 +170,7 @@ class Added(NamedTuple):
 
 
 def schema(kind: Kind) -> Meta:
-    """The JSON Schema of every kind but Amount, Flag, Orders and Encoded. msgspec does not check values against it."""
+    """The JSON Schema of a Text, Word, Whole or Accounts. msgspec does not check values against it."""
     if isinstance(kind, Text):
         pattern = kind.in_json or kind.pattern
         return Meta(extra_json_schema={"pattern": pattern_of(pattern.pattern), "examples": [kind.example]})
@@ -187,6 +226,17 @@ _REFERENCE: Final = Text(
 )
 _INVITATION: Final = Text(INVITATION_PATTERN, "16 of 0-9 a-f", "3f9c2a7be01d4468")
 _ORIGIN: Final = Text(ORIGIN_PATTERN, "1 to 64 of A-Z a-z 0-9 . _ : -", "n1.3")
+TITLE: Final = Text(
+    TITLE_PATTERN, "1 to 200 bytes without control characters", "Will it rain on 1 May?", "title", most_bytes=200
+)
+_TIME_ZONE: Final = Text(
+    TIME_ZONE_PATTERN,
+    "1 to 64 of A-Z a-z 0-9 _ + - /",
+    "Europe/Berlin",
+    "time zone",
+    'an IANA name, such as "Europe/Berlin"',
+)
+DURATION: Final = Whole(1, DAY_S, unit="seconds")
 _POSITIVE: Final = Whole(1)
 _INDEX: Final = Whole(0)
 _DECIMALS: Final = Whole(0, MAX_DECIMALS)
@@ -214,10 +264,49 @@ Count = Annotated[int, _POSITIVE, schema(_POSITIVE)]
 Decimals = Annotated[int, _DECIMALS, schema(_DECIMALS)]
 Time = Annotated[int, _TIME, schema(_TIME)]
 Timeout = Annotated[int, _TIMEOUT, schema(_TIMEOUT)]
-StatusAfterAuction = Annotated[
-    TradingStatus,
+Title = Annotated[str, TITLE, schema(TITLE)]
+TimeZone = Annotated[str, _TIME_ZONE, schema(_TIME_ZONE)]
+Duration = Annotated[int, DURATION, schema(DURATION)]
+
+PHASE_STATUS: Final = Word(
+    (TradingStatus.TRADING, TradingStatus.CLOSED, TradingStatus.AUCTION),
+    "status behind an uncross must be trading, closed or auction",
     Word((TradingStatus.TRADING, TradingStatus.CLOSED), "status behind an uncross must be trading or closed"),
-]
+)
+"""The statuses that a phase of a schedule can have. An uncross leads to one of them too."""
+StatusAfterAuction = Annotated[TradingStatus, PHASE_STATUS]
+
+MOST_OFFSET_S: Final = 18 * 60 * 60
+LAST_OFFSET_FROM_S: Final = 2**32 - 1
+LAST_DAY: Final = 65_378
+"""31 December 2148. With these bounds, the longest schedule fits a command."""
+
+
+class Phase(NamedTuple):
+    """From `at` seconds after local midnight on, an instrument has this status. An auction may clear `every_s`."""
+
+    at: Annotated[int, Meta(ge=0, lt=DAY_S)]
+    status: TradingStatus
+    every_s: Annotated[int, Meta(ge=DURATION.lowest, le=DURATION.highest)] | None = None
+
+
+class Offset(NamedTuple):
+    """From `from_s` seconds since the epoch on, local time is `offset_s` ahead of UTC."""
+
+    from_s: Annotated[int, Meta(ge=0, le=LAST_OFFSET_FROM_S)]
+    offset_s: Annotated[int, Meta(ge=-MOST_OFFSET_S, le=MOST_OFFSET_S)]
+
+
+DAYS: Final = Items(Weekday, len(Weekday), "days", '"mon"')
+HOLIDAYS: Final = Items(Annotated[int, Meta(ge=0, le=LAST_DAY)], 64, "dates from 1970 to 2148", '"2027-03-26"')
+"""The log has each as the number of days since 1 January 1970."""
+PHASES: Final = Items(Phase, 16, "phases", '{"at": "09:00", "status": "trading"}')
+OFFSETS: Final = Items(Offset, 48, "offsets", '{"from_s": 1806195600, "offset_s": 7200}')
+
+Days = Annotated[tuple[Weekday, ...], DAYS]
+Holidays = Annotated[tuple[int, ...], HOLIDAYS]
+Phases = Annotated[tuple[Phase, ...], PHASES]
+Offsets = Annotated[tuple[Offset, ...], OFFSETS]
 
 
 class Field(NamedTuple):
@@ -278,6 +367,8 @@ def expected(kind: Kind) -> str:
         return alternatives(kind.labels)
     if isinstance(kind, Flag):
         return "true or false"
+    if isinstance(kind, Items):
+        return f"an array of 1 to {kind.most} {kind.noun}, such as [{kind.example}]"
     if isinstance(kind, Orders):
         return f"an array of 2 or {MOST_LIST_ORDERS} orders"
     return f'an array of at most {MOST_ACCOUNTS_OF_KEY} accounts, or ["{ALL_ACCOUNTS}"] for all'
@@ -290,7 +381,11 @@ class Unit(Enum):
     """The unit of an integer that JSON has as a decimal string."""
 
     PRICE = auto()
-    """10**-price_decimals."""
+    """10**-price_decimals. In a contract, it counts from the floor."""
+    TICK = auto()
+    """10**-price_decimals: a distance between prices."""
+    BOUND = auto()
+    """10**-price_decimals: the floor or the cap of a contract. It counts from zero, and may be negative."""
     QUANTITY = auto()
     """10**-quantity_decimals."""
     TIP = auto()
@@ -304,6 +399,8 @@ class Unit(Enum):
 
 
 Price = Annotated[int, Unit.PRICE]
+TickSize = Annotated[int, Unit.TICK]
+Bound = Annotated[int, Unit.BOUND]
 Quantity = Annotated[int, Unit.QUANTITY]
 Tip = Annotated[int, Unit.TIP]
 Notional = Annotated[int, Unit.NOTIONAL]

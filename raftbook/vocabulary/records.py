@@ -8,9 +8,13 @@ from raftbook.vocabulary.fields import (
     Account,
     Address,
     Asset,
+    Bound,
     Count,
+    Days,
     Decimals,
+    Duration,
     Fee,
+    Holidays,
     Index,
     Invitation,
     KeyAccounts,
@@ -18,13 +22,17 @@ from raftbook.vocabulary.fields import (
     KeyName,
     NodeId,
     Notional,
+    Offsets,
     Origin,
     Percent,
-    Price,
+    Phases,
     PublicKey,
     Quantity,
     Symbol,
+    TickSize,
     Time,
+    TimeZone,
+    Title,
 )
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
@@ -46,12 +54,14 @@ class Instrument(NamedTuple):
 
     If its orders are backed by money, an instrument has both assets, both fees and the account that gets them.
     It has a `fee_asset` only if that is `received`.
+
+    A contract has a `floor_price` and a `cap_price` in the unit of `tick_size`, and no `base_asset`.
     """
 
     symbol: Symbol
     price_decimals: Decimals
     quantity_decimals: Decimals
-    tick_size: Price
+    tick_size: TickSize
     lot_size: Quantity
     min_quantity: Quantity | None = None
     max_quantity: Quantity | None = None
@@ -67,6 +77,18 @@ class Instrument(NamedTuple):
     fee_account: Account | None = None
     max_notional: Notional | None = None
     fee_asset: FeeAsset | None = None
+    floor_price: Bound | None = None
+    cap_price: Bound | None = None
+    title: Title | None = None
+
+    @property
+    def is_contract(self) -> bool:
+        return self.cap_price is not None
+
+    @property
+    def floor(self) -> int:
+        """Add this to a price of an event, an order or a book to get the real price. It is 0 outside contracts."""
+        return self.floor_price or 0
 
     @property
     def limits(self) -> tuple[int | None, ...]:
@@ -80,6 +102,36 @@ class Instrument(NamedTuple):
             self.market_protection,
             self.max_open_orders,
         )
+
+
+class Schedule(NamedTuple):
+    """What the clock does to an instrument: the fields of `set_schedule`."""
+
+    time_zone: TimeZone | None = None
+    days: Days | None = None
+    holidays: Holidays | None = None
+    phases: Phases | None = None
+    volatility_auction_s: Duration | None = None
+    end_time: Time | None = None
+    offsets: Offsets | None = None
+
+
+NO_SCHEDULE: Final = Schedule()
+
+
+class PositionRecord(NamedTuple):
+    """What an account has bought of a contract, less what it has sold.
+
+    The amounts are in the quote asset. It has `paid` its stakes and fees, less what it got back. `value` is what a
+    settlement at the last trade would pay, and `profit` is value - paid.
+    """
+
+    account: Account
+    symbol: Symbol
+    quantity: Number
+    paid: Number
+    value: Number
+    profit: Number
 
 
 class KeyRecord(NamedTuple):
@@ -170,4 +222,14 @@ class SessionRecord(NamedTuple):
     idle_since: Time | None
 
 
-RECORDS: Final = (Instrument, KeyRecord, NodeRecord, AssetRecord, AccountRecord, BalanceRecord, SessionRecord)
+RECORDS: Final = (
+    Instrument,
+    KeyRecord,
+    NodeRecord,
+    AssetRecord,
+    AccountRecord,
+    BalanceRecord,
+    SessionRecord,
+    Schedule,
+    PositionRecord,
+)

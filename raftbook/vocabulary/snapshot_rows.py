@@ -18,8 +18,8 @@ from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list
 from raftbook.vocabulary.commands import TAIL, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
 from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
-from raftbook.vocabulary.fields import Accounts, Amount, Text, Unit, Whole, without_none
-from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord, SessionRecord
+from raftbook.vocabulary.fields import Accounts, Amount, Items, Text, Unit, Whole, without_none
+from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord, Schedule, SessionRecord
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
@@ -48,7 +48,11 @@ _MakerFee = Annotated[int, Meta(ge=-MOST_FEE, le=MOST_FEE)]
 _TakerFee = Annotated[int, Meta(ge=0, le=MOST_FEE)]
 _AnyAmount = Annotated[int, Meta(ge=-MAX_INTEGER, le=MAX_INTEGER)]
 _DecimalNumber = tuple[_AnyAmount, _Decimals]
-_OF_UNITS: Final = {Unit.PERCENT: Annotated[int, Meta(ge=1, le=MOST_PERCENT)], Unit.FEE: _MakerFee}
+_OF_UNITS: Final = {
+    Unit.PERCENT: Annotated[int, Meta(ge=1, le=MOST_PERCENT)],
+    Unit.FEE: _MakerFee,
+    Unit.BOUND: _AnyAmount,
+}
 """Numbers of all other units are above zero, unless a row says otherwise."""
 
 
@@ -68,6 +72,8 @@ def _checked(declared: Any) -> Any:
         hint = _OF_UNITS.get(kind, Positive)
     elif isinstance(kind, Amount):
         hint = _DecimalNumber  # A refused order may have any number.
+    elif isinstance(kind, Items):
+        hint = kind.checked
     elif isinstance(kind, Accounts):
         account = Annotated[str, _matching(rf"{IDENTIFIER_PATTERN.pattern}|\{ALL_ACCOUNTS}")]
         hint = Annotated[tuple[account, ...], Meta(max_length=MOST_ACCOUNTS_OF_KEY)]
@@ -105,6 +111,7 @@ if TYPE_CHECKING:
     AccountRow: TypeAlias = AccountRecord
     _SessionFields: TypeAlias = SessionRecord
     _Name: TypeAlias = str
+    ScheduleRow: TypeAlias = Schedule
 else:
     _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
     _Reference, _Invitation = map(_checked, (fields.Reference, fields.Invitation))
@@ -113,7 +120,7 @@ else:
     _SINCE_MONEY = len(Instrument._fields) - Instrument._fields.index("base_asset")
     InstrumentRow = _tuple_row(Instrument, _SINCE_MONEY, taker_fee=_TakerFee | None)
     IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
-    KeyRow, NodeRow, AccountRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord))
+    KeyRow, NodeRow, AccountRow, ScheduleRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord, Schedule))
     _SessionFields, _Name = _tuple_row(SessionRecord), _checked(fields.ClientOrderId)
 
 
@@ -204,11 +211,35 @@ class RefusedListRow(_Row):
         return NewList(orders[0].symbol, orders[0].account, self.client_list_id, self.list_type, orders)
 
 
+class PositionRow(NamedTuple):
+    """What an account has bought of a contract less what it has sold, and what it has paid for that."""
+
+    account: _Account
+    quantity: _AnyAmount
+    paid: _AnyAmount
+
+
+class VenueRow(NamedTuple):
+    """The schedule of a book, and its contract. `volatile_since` is the log time at which its volatility auction began.
+
+    `positions` has a PositionRow for each account that has traded and was not paid yet, in the order of their first
+    trades. While a settled contract has some, `turn` counts the contracts that are paid before it.
+    """
+
+    schedule: ScheduleRow | None
+    volatile_since: Natural | None
+    settlement_price: Natural | None
+    turn: Natural | None
+    positions: list[Any]
+
+
 class BookRow(_Row):
     """A book. `bids` and `asks` list the orders by priority, those without a price first. `stops` lists the stops that
     were not triggered, in the order in which they arrived.
 
-    The last three fields are left out if all are empty. `inactive` has the exits that have not started, by order id.
+    `venue` is left out if it is empty, and the three fields before it if they are empty too.
+
+    `inactive` has the exits that have not started, by order id.
     `due_lists` has the ids of the lists whose entries are filled, in that sequence. `best_prices` has the order id and
     the best last trade of each stop that trails, in the order of `stops`.
     """
@@ -225,6 +256,7 @@ class BookRow(_Row):
     inactive: Any = ()
     due_lists: tuple[Positive, ...] = ()
     best_prices: tuple[tuple[Positive, Positive], ...] = ()
+    venue: VenueRow | UnsetType = UNSET
 
 
 class AssetRow(NamedTuple):

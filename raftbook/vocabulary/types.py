@@ -67,6 +67,12 @@ ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,64}", re.ASCII)
 NOTE_PATTERN: Final = re.compile(r"[\x00-\x7f]{1,512}", re.ASCII)
 """Shape of a refusal that a node has written for a session; match it with `fullmatch`."""
 
+TITLE_PATTERN: Final = re.compile(r"[^\x00-\x1f\x7f-\x9f]{1,200}")
+"""Shape of the title of an instrument: one line without control characters; match it with `fullmatch`."""
+
+TIME_ZONE_PATTERN: Final = re.compile(r"[A-Za-z0-9_+/\-]{1,64}", re.ASCII)
+"""Shape of the IANA name of a time zone; match it with `fullmatch`."""
+
 ALL_ACCOUNTS: Final = "*"
 """The only item in the `accounts` of a key that may use every account."""
 
@@ -108,6 +114,12 @@ SESSIONS_LEVEL: Final = 4
 
 DROP_COPY_SUFFIX: Final = "-DC"
 """What the TargetCompID of a drop copy has after the cluster's `comp_id`."""
+
+VENUE_LEVEL: Final = 4
+"""From this feature level on, the exchange has schedules and contracts."""
+
+PAYOUTS_PER_ENTRY: Final = 1_000
+"""An entry pays at most so many holders of settled contracts, so that other instruments trade on meanwhile."""
 
 MOST_SESSIONS: Final = 1_000
 MOST_SESSIONS_OF_ACCOUNT: Final = 20
@@ -152,8 +164,10 @@ MOST_TIPS: Final = 100
 trade of its own. Binance has such a limit too (the filter ICEBERG_PARTS).
 """
 
+SECOND_NS: Final = 1_000_000_000
+DAY_S: Final = 86_400
 DAY_NS: Final = 24 * 60 * 60 * 1_000_000_000
-"""A `day` order expires when the next day begins in UTC, at a multiple of this."""
+"""Without a schedule, a `day` order expires when the next day begins in UTC, at a multiple of this."""
 
 NO_ORIGIN: Final = ""
 """The origin of an execution that no submission caused: orders that expired, or new indications of auctions."""
@@ -319,6 +333,18 @@ class TradingStatus(_LabelledEnum):
     """Nothing is allowed."""
     AUCTION = codes.AUCTION
     """Orders wait, and trade at one price when the auction is uncrossed."""
+    ENDED = codes.ENDED
+    """It has no orders, and will never trade again."""
+
+
+class Weekday(_LabelledEnum):
+    MON = 1
+    TUE = 2
+    WED = 3
+    THU = 4
+    FRI = 5
+    SAT = 6
+    SUN = 7
 
 
 class AccountStatus(_LabelledEnum):
@@ -408,6 +434,15 @@ class EventKind(_LabelledEnum):
     SESSION_CHANGED = codes.SESSION_CHANGED
     SESSION_FORGOTTEN = codes.SESSION_FORGOTTEN
     SESSION_REJECTED = codes.SESSION_REJECTED
+    SCHEDULE_CHANGED = codes.SCHEDULE_CHANGED
+    SCHEDULE_REJECTED = codes.SCHEDULE_REJECTED
+    INSTRUMENT_SETTLED = codes.INSTRUMENT_SETTLED
+    POSITION_SETTLED = codes.POSITION_SETTLED
+    SETTLE_REJECTED = codes.SETTLE_REJECTED
+    LIMITS_CHANGED = codes.LIMITS_CHANGED
+    LIMITS_REJECTED = codes.LIMITS_REJECTED
+    BOOK_CLEARED = codes.BOOK_CLEARED
+    CLEAR_REJECTED = codes.CLEAR_REJECTED
 
 
 class Reason(StrEnum):
@@ -458,6 +493,12 @@ class Reason(StrEnum):
     WOULD_TRIGGER = "would_trigger"
     ACCOUNT_BLOCKED = "account_blocked"
     """Also cancels the orders of an account that is blocked."""
+    INVALID_SCHEDULE = "invalid_schedule"
+    PRICE_OUTSIDE_RANGE = "price_outside_range"
+    INSTRUMENT_OPEN = "instrument_open"
+    ALREADY_SETTLED = "already_settled"
+    INSTRUMENT_ENDED = "instrument_ended"
+    """Also cancels the orders of an instrument that ends."""
     # Refusals of the commands of sessions. Only nodes get them.
     UNKNOWN_SESSION = "unknown_session"
     STALE_CONNECTION = "stale_connection"
@@ -481,10 +522,13 @@ class Reason(StrEnum):
     """The other order of their pair has traded, or was triggered."""
     DISCONNECTED = "disconnected"
     """The connection of their session has ended, and had asked for this."""
+    BOOK_CLEARED = "book_cleared"
+    """An operator has canceled all orders of their instrument."""
     # Changes that nobody asked for.
     ICEBERG_REFRESH = "iceberg_refresh"
     VOLATILITY = "volatility"
     TRAILING = "trailing"
+    SCHEDULE = "schedule"
 
 
 class Number(NamedTuple):

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 from raftbook.engine import (
     AccountEvent,
     AssetEvent,
     AuctionEvent,
     BalanceRecord,
+    BookCleared,
     Event,
     Exchange,
     Execution,
@@ -24,10 +27,14 @@ from raftbook.engine import (
     OrderState,
     OrderStatus,
     OrderType,
+    PositionEvent,
+    PositionRecord,
     Rejection,
+    ScheduleEvent,
     SelfTradePrevention,
     SessionEvent,
     SessionRejection,
+    SettlementEvent,
     Side,
     Ticked,
     Trade,
@@ -35,7 +42,7 @@ from raftbook.engine import (
 )
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.records import SessionRecord
-from raftbook.vocabulary.types import DAY_NS, FEE_DECIMALS, PERCENT_DECIMALS, AccountStatus, EventKind
+from raftbook.vocabulary.types import DAY_NS, FEE_DECIMALS, PERCENT_DECIMALS, AccountStatus, EventKind, Reason
 
 
 def render_execution(exchange: Exchange, execution: Execution) -> list[str]:
@@ -76,12 +83,15 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words += ["duplicate"] if event.duplicate else []
             words.append(event.reason.value + (f": {event.detail}" if event.detail else ""))
             words += [f"[{render_order(exchange, event.order)}]"] if event.order else []
-        case MassCanceled():
+        case ScheduleEvent() | SettlementEvent() | PositionEvent():
+            words += _words_of_venue(exchange, event)
+        case MassCanceled() | BookCleared():
             words.append(str(event.canceled_count))
         case InstrumentEvent():
             words.append(event.status.label)
             words += [event.reason.value] if event.reason else []
-            if event.kind is EventKind.INSTRUMENT_ADDED:
+            words += [f"at {render_time(event.timestamp)}"] if event.reason is Reason.SCHEDULE else []
+            if event.kind is not EventKind.STATUS_CHANGED:
                 words += _limits(event.instrument)
         case AuctionEvent():
             words.append(_render_auction(exchange, event))
@@ -100,6 +110,19 @@ def render_event(exchange: Exchange, event: Event) -> str:
         case Ticked():
             words.append(f"at {render_time(event.timestamp)}")
     return " ".join(words)
+
+
+def _words_of_venue(exchange: Exchange, event: ScheduleEvent | SettlementEvent | PositionEvent) -> list[str]:
+    words, symbol = [], event.symbol
+    match event:
+        case ScheduleEvent():
+            words += [name for name, value in event.schedule._asdict().items() if value is not None] or ["removed"]
+        case SettlementEvent():
+            words += ["duplicate"] * event.duplicate + [f"at {_price(exchange, symbol, event.price)}"]
+        case PositionEvent():
+            words.append(f"{event.account} {_amount(event.quantity)} {symbol} at {_amount(event.price)}:")
+            words.append(f"{_amount(event.amount)} {event.asset}, profit {_amount(event.profit)}")
+    return words
 
 
 def _words_of_money(event: AssetEvent | TransferEvent | FeesEvent | AccountEvent) -> list[str]:
@@ -140,6 +163,14 @@ def render_balances(balances: list[BalanceRecord], accounts: list[str]) -> list[
                 )
         lines.append(f"  {account}: {', '.join(amounts) or 'nothing'}")
     return lines
+
+
+def render_positions(positions: list[PositionRecord]) -> list[str]:
+    return [
+        f"  {one.account}: {_amount(one.quantity)} {one.symbol}, paid {_amount(one.paid)}, "
+        f"value {_amount(one.value)}, profit {_amount(one.profit)}"
+        for one in positions
+    ] or ["none"]
 
 
 def render_order(exchange: Exchange, order: OrderState) -> str:
@@ -218,7 +249,9 @@ def _waiting(exchange: Exchange, order: OrderState) -> str:
 
 
 def render_time(nanoseconds: int) -> str:
-    """Midnight as the number of days, whole seconds as `60s`, anything else as it is."""
+    """Midnight as a number of days, whole seconds as `60s`, anything else as it is. From 2027 to 2099, UTC."""
+    if nanoseconds % 10**9 == 0 and 2027 <= (time := datetime.fromtimestamp(nanoseconds // 10**9, UTC)).year < 2100:
+        return f"{time:%Y-%m-%dT%H:%M:%S}".removesuffix(":00")
     for unit, name in ((DAY_NS, "d"), (10**9, "s")):
         if nanoseconds and nanoseconds % unit == 0:
             return f"{nanoseconds // unit}{name}"
@@ -293,7 +326,14 @@ def _limits(instrument: Instrument) -> list[str]:
     if instrument.self_trade_prevention is not SelfTradePrevention.NONE:
         limits.append(f"self_trade_prevention={instrument.self_trade_prevention.label}")
     if instrument.maker_fee is not None and instrument.taker_fee is not None:
-        limits += [f"base={instrument.base_asset}", f"quote={instrument.quote_asset}"]
+        if instrument.is_contract:
+            bounds = (
+                _decimal_text(bound, instrument.price_decimals) for bound in (instrument.floor, instrument.cap_price)
+            )
+            limits.append("floor={} cap={}".format(*bounds))
+        else:
+            limits.append(f"base={instrument.base_asset}")
+        limits += [f"quote={instrument.quote_asset}"]
         limits += [f"maker={_decimal_text(instrument.maker_fee, FEE_DECIMALS)}"]
         limits += [f"taker={_decimal_text(instrument.taker_fee, FEE_DECIMALS)}"]
         limits += [f"fee_account={instrument.fee_account}"]
@@ -302,7 +342,8 @@ def _limits(instrument: Instrument) -> list[str]:
 
 
 def _price(exchange: Exchange, symbol: str, price: int) -> str:
-    return _decimal_text(price, exchange.instruments[symbol].price_decimals)
+    instrument = exchange.instruments[symbol]
+    return _decimal_text(price + instrument.floor, instrument.price_decimals)
 
 
 def _quantity(exchange: Exchange, symbol: str, quantity: int) -> str:

@@ -15,6 +15,7 @@ from raftbook.engine import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    ClearBook,
     Command,
     CreateKey,
     Deposit,
@@ -35,7 +36,9 @@ from raftbook.engine import (
     SetAccountStatus,
     SetCredit,
     SetFees,
+    SetLimits,
     SetStatus,
+    Settle,
     Side,
     Tick,
     TimeInForce,
@@ -44,6 +47,9 @@ from raftbook.engine import (
     Uncross,
     Withdraw,
 )
+from raftbook.json_format import command_from_fields
+from raftbook.json_format.typed.iso_times import parse_time as parse_iso_time
+from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.fields import Amount, Field, Whole, Word
 from raftbook.vocabulary.types import DAY_NS
@@ -66,11 +72,34 @@ def parse_command(line: str) -> Command:
         return Malformed(" ".join(words[1:]))
     if "[" in line:
         return _new_list(*line.removesuffix("]").split("["))
+    if words[0] == "schedule":
+        return _schedule(words[1], words[2:])
     named = dict(word.split("=", 1) for word in words if "=" in word)
     command = _command([word for word in words if "=" not in word], named)
     if named:
         raise ValueError(f"no such terms here: {', '.join(named)}, in: {line}")
     return command
+
+
+def _schedule(symbol: str, words: list[str]) -> Command:
+    named = dict(word.split("=", 1) for word in words if not word[0].isdigit())
+    phases = []
+    for at, _, status in (word.partition("=") for word in words if word[0].isdigit()):
+        status, _, every_s = status.partition("/")  # noqa: PLW2901
+        phases.append({"at": at, "status": status, "every_s": int(every_s) if every_s else None})
+    fields = {
+        "symbol": symbol,
+        "time_zone": named.pop("zone", None),
+        "days": _optional(named, "days", lambda text: text.split(",")),
+        "holidays": _optional(named, "holidays", lambda text: text.split(",")),
+        "phases": phases,
+        "volatility_auction_s": _optional(named, "volatility", int),
+        "end_time": _optional(named, "end", parse_time),
+        "not_after": _optional(named, "not_after", parse_time),
+    }
+    if named:
+        raise ValueError(f"no such terms in a schedule: {', '.join(named)}")
+    return with_offsets(command_from_fields("set_schedule", fields), parse_time("2027-01-01T00:00"))
 
 
 def _new_list(head: str, orders: str) -> NewList:
@@ -89,7 +118,12 @@ def _new_list(head: str, orders: str) -> NewList:
 
 
 def parse_time(text: str) -> int:
-    """`50`, `60s`, or relative to midnight: `1d` is the first midnight, `1d-1` the nanosecond before, `1d+5`."""
+    """`50`, `60s`, or relative to midnight: `1d` is the first midnight, `1d-1` the nanosecond before, `1d+5`.
+
+    Or a time in UTC, such as `2027-03-25T07:00`.
+    """
+    if "T" in text:
+        return parse_iso_time(f"{text}Z")
     if text.endswith("s"):
         return int(text[:-1]) * 10**9
     days, of_day, nanoseconds = text.partition("d")
@@ -108,6 +142,13 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
             return Uncross(symbol, not_after=not_after)
         case ["uncross", symbol, status]:
             return Uncross(symbol, TradingStatus[status.upper()], not_after)
+        case ["settle", symbol, price]:
+            return Settle(symbol, _number(price), not_after)
+        case ["limits", symbol]:
+            numbers = [_optional(named, name, _number) for name in SetLimits._fields[1:-2]]
+            return SetLimits(symbol, *numbers, _optional(named, "max_open_orders", int), not_after)
+        case ["clear", symbol]:
+            return ClearBook(symbol, not_after)
         case ["tick"]:
             return Tick(not_after)
         case ["key", "revoke", key_id]:
@@ -193,6 +234,9 @@ def _add_instrument(symbol: str, named: dict[str, str], not_after: int | None) -
         named.pop("fee_account", None),
         _optional(named, "max_notional", _number),
         _optional(named, "fee_asset", lambda word: FeeAsset[word.upper()]),
+        _optional(named, "floor", _number),
+        _optional(named, "cap", _number),
+        named.pop("title", None),
     )
 
 

@@ -27,6 +27,13 @@
     block alice                                         or `unblock`
     alice cancel_after 60
     balances alice bob                                  shows what they have
+    schedule ACME 09:00=trading 17:30=auction/900       [zone=Europe/Berlin] [days=mon,tue] [holidays=2027-03-26]
+                                                        [volatility=120] [end=2027-03-25T11:00]; /900 is `every_s`
+    steps ACME 3                                        shows the next three steps of its schedule
+    settle RAIN 1                                       a contract is an instrument with quote=USD floor=0 cap=1
+    positions                                           shows all of them
+    limits ACME max_quantity=5 price_band=0
+    clear ACME                                          cancels all its orders
     level 2                                             raises the feature level
     node n4 [voter] [peer=n4:1] [api=n4:2]              adds a node
     promote n4
@@ -51,9 +58,18 @@ command that traded stands the order as it ended, and with it every stop and exi
 
 from __future__ import annotations
 
+from itertools import islice
+
 from raftbook.engine import Entry, Exchange, Execution, Rejection, Run, SessionRejection
 from raftbook.vocabulary.types import DAY_NS, LIVE_STATUSES, MOST_NODES, MOST_SESSIONS_OF_ACCOUNT, NO_ORIGIN
-from tests.engine.script_answers import render_balances, render_book, render_execution, render_order, render_time
+from tests.engine.script_answers import (
+    render_balances,
+    render_book,
+    render_execution,
+    render_order,
+    render_positions,
+    render_time,
+)
 from tests.engine.script_commands import parse_command, parse_time
 from tests.engine.script_sessions import parse_logged, render_outbox
 
@@ -129,6 +145,11 @@ class Session:
                 return ["none" if order is None else f"  {render_order(self.exchange, order)}"]
             case ["balances", *accounts]:
                 return render_balances(self.exchange.balances(), accounts)
+            case ["positions"]:
+                return render_positions(self.exchange.positions())
+            case ["steps", symbol, count]:
+                steps = islice(self.exchange.coming_steps(symbol), int(count))
+                return [f"  {status.label} at {render_time(time)}" for time, status in steps] or ["none"]
             case ["next_expiry"]:
                 expiry = self.exchange.next_expiry
                 return ["none" if expiry is None else f"  at {render_time(expiry)}"]
@@ -165,4 +186,5 @@ class Session:
         expiries += [account.cancel_at for account in self.exchange.accounts.values() if account.cancel_at is not None]
         idle = [session.idle_since for session in self.exchange.sessions.records()]
         expiries += [since + 7 * DAY_NS for since in idle if since is not None]
+        expiries += [step.time for step in self.exchange.timetable.steps.values()]
         assert self.exchange.next_expiry == min(expiries, default=None)

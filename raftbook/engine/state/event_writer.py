@@ -17,7 +17,6 @@ from raftbook.engine.state.outcome import Outcome
 from raftbook.vocabulary.codes import (
     AUCTION,
     FEES_CHANGED,
-    INSTRUMENT_ADDED,
     MASS_CANCELED,
     NONE,
     ORDER_ACCEPTED,
@@ -47,7 +46,7 @@ from raftbook.vocabulary.types import EventKind, Number, Reason, Side
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.listing import Fees, Settlement
+    from raftbook.engine.instrument.listing import Fees, Settlement
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
     from raftbook.vocabulary.commands import CancelAll
@@ -144,7 +143,8 @@ class Observer:
 class Journal:
     """`log_index` and `time` (nanoseconds) are those of the entry at work. `last_trade_id` counts all trades.
 
-    `auctions` contains the books in auction by symbol: their indications are due at the end of the entry.
+    `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
+    has the books with an event in this entry. With `times_volatility`, books note when a volatility auction begins.
     """
 
     __slots__ = (
@@ -160,7 +160,6 @@ class Journal:
         "_out",
         "_place",
         "_runs",
-        "_touched",
         "_trades",
         "auctions",
         "event_count",
@@ -168,6 +167,8 @@ class Journal:
         "log_index",
         "observer",
         "time",
+        "times_volatility",
+        "touched",
     )
 
     def __init__(self) -> None:
@@ -175,6 +176,7 @@ class Journal:
         self.time: i64 = 0
         self.last_trade_id: i64 = 0
         self.auctions: dict[str, OrderBook] = {}
+        self.times_volatility = False
         self.observer: Observer | None = None
         self.event_count: i64 = 0
         """The events of the entry at work so far."""
@@ -190,7 +192,7 @@ class Journal:
         self._trades: list[TradePlace] = []
         self._is_call = False
         self._call_trades: list[Trade] = []
-        self._touched: list[OrderBook] = []
+        self.touched: list[OrderBook] = []
         self._order_told: Order | bytes | None = None
         """The order at `_order_at` among the events of the command at work, if it has not changed since."""
         self._order_at: i64 = 0
@@ -207,6 +209,11 @@ class Journal:
         write_integer(out, self.time)
         self._place = _taken(out)
         self._is_call = False
+
+    def set_time(self, time: i64) -> None:
+        """For the steps of schedules, which happened between the last entry and this one."""
+        self.time = time
+        self._place = encode_plain(self.log_index) + encode_plain(time)
 
     def begin_call(self, timestamp: i64) -> None:
         """Instead of `begin`, for the entry of a plain call. What only a node needs of an entry is left out."""
@@ -248,12 +255,12 @@ class Journal:
         for trade in self._trades:
             trade.book.trades.append(result.events[trade.first : trade.end])
         self._trades.clear()
-        for book in self._touched:
+        for book in self.touched:
             result.touched.append(book.touched())
             book.first_sequence = NONE
             if len(book.trades) >= 2 * TRADES_KEPT:
                 del book.trades[:-TRADES_KEPT]
-        self._touched.clear()
+        self.touched.clear()
         self._executed = self.event_count = self._filled_count = 0
         return result
 
@@ -265,10 +272,10 @@ class Journal:
         if self._call_trades:
             outcome.trades = tuple(self._call_trades)
             self._call_trades.clear()
-        for book in self._touched:
+        for book in self.touched:
             book.recorder.clear()
             book.first_sequence = NONE
-        self._touched.clear()
+        self.touched.clear()
         self._order_told = None
         self.event_count = 0
         return outcome
@@ -279,7 +286,7 @@ class Journal:
         if book.first_sequence == NONE:
             book.first_sequence = book.sequence
             book.trades_before = len(book.trades)
-            self._touched.append(book)
+            self.touched.append(book)
         return book.sequence
 
     # Events about orders.
@@ -472,31 +479,35 @@ class Journal:
         if self.observer is not None:
             self.observer.mass_canceled(self, canceled_count)
 
-    def instrument_added(self, book: OrderBook) -> None:
-        self._instrument_event(INSTRUMENT_ADDED, book, None)
-
     def status_changed(self, book: OrderBook, phase: i64, reason: Reason | None = None) -> None:
         """Change the status and tell it: the one place where it changes."""
         book.change_status(phase)
+        book.volatile_since = NONE
+        if reason is Reason.VOLATILITY and self.times_volatility:
+            book.volatile_since = self.time
         if phase == AUCTION:
             self.auctions[book.symbol] = book
         else:
             self.auctions.pop(book.symbol, None)
-        self._instrument_event(STATUS_CHANGED, book, reason)
+        self.instrument_event(STATUS_CHANGED, book, reason)
 
-    def _instrument_event(self, kind: int, book: OrderBook, reason: Reason | None) -> None:
-        self._book_event(kind, book, without_unset(book.instrument, 0), book.status, reason)
+    def instrument_event(self, kind: int, book: OrderBook, reason: Reason | None) -> None:
+        self.book_event(kind, book, without_unset(book.instrument, 0), book.status, reason)
 
     def auction_event(self, kind: int, book: OrderBook, outcome: Indication) -> None:
         """`indicative_changed`: what an uncross would do; `auction_uncrossed`: what it did."""
-        self._book_event(kind, book, *outcome)
+        self.book_event(kind, book, *outcome)
 
     def fees_changed(self, book: OrderBook, fees: Fees, account: str | None) -> None:
         """`account` is None if these are the fees of the instrument."""
-        self._book_event(FEES_CHANGED, book, fees.maker, fees.taker, account)
+        self.book_event(FEES_CHANGED, book, fees.maker, fees.taker, account)
 
-    def _book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
+    def book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
         self._write((kind, book.symbol, self._number(book), self.log_index, self.time, *fields))
+
+    def repeated_book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
+        """The answer to a repeated command: it has no sequence number, and ends with `duplicate`."""
+        self._write((kind, book.symbol, None, self.log_index, self.time, *fields, True))
 
     def ticked(self) -> None:
         self.changed(TICKED)

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Final, final
 from librt.strings import BytesWriter, write_i16_be, write_i32_be
 from mypy_extensions import mypyc_attr
 
-from raftbook.engine.state.amounts import product_fits
-from raftbook.engine.state.listing import Balance, Fees, Leg
+from raftbook.engine.instrument.amounts import Balance, product_fits
+from raftbook.engine.instrument.contract import NO_EXPOSURE
+from raftbook.engine.instrument.listing import Fees, Leg
 from raftbook.vocabulary.codes import ABOVE, BELOW, BUY, INACTIVE, NONE, OCO, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.event_bytes import (
@@ -34,7 +35,8 @@ from raftbook.vocabulary.types import PERCENT_DECIMALS, Number, row_of, with_low
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.listing import Listing
+    from raftbook.engine.instrument.contract import Exposure
+    from raftbook.engine.instrument.listing import Listing, Settlement
     from raftbook.vocabulary.events import OrderState
     from raftbook.vocabulary.execution import ChangeRecorder
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
@@ -180,7 +182,8 @@ class Order:
     `closed` is what `write` writes, once the order has ended.
 
     If money backs the order, it has the `fees` that its account had when it was accepted or last replaced. `held` is
-    what it holds while it waits (settlement.py). The orders of a list hold nothing, since their `order_list` does.
+    what it holds while it waits (settlement.py). In a contract, it has an `exposure` instead, and its position
+    holds. The orders of a list have neither, since their `order_list` does.
     """
 
     __slots__ = (
@@ -191,6 +194,7 @@ class Order:
         "display_quantity",
         "entered",
         "expire_time",
+        "exposure",
         "fees",
         "filled_quantity",
         "held",
@@ -243,6 +247,7 @@ class Order:
         self.closed: bytes | None = None
         self.fees = None if listing.settlement is None else listing.settlement.fees_of(account.name)
         self.held: i64 = 0
+        self.exposure: Exposure | None = None
         self.filled_quantity: i64 = 0
         self.leaves_quantity = terms.quantity
         self.hidden_quantity: i64 = 0
@@ -299,6 +304,11 @@ class Order:
         settlement, fees = self.listing.settlement, self.fees
         assert settlement is not None, "the order is not backed by money"
         assert fees is not None, "an order that is backed by money has fees"
+        if settlement.contract is not None:
+            exposure = settlement.contract.exposure(self.side, self.price, self.leaves_quantity, fees.highest)
+            self.account.expose(settlement, self.exposure, exposure)
+            self.exposure = exposure
+            return
         held = settlement.needed(self.side, self.price, self.leaves_quantity, fees)
         self.account.balance(settlement.asset_of(self.side)).held += held - self.held
         self.held = held
@@ -307,6 +317,10 @@ class Order:
         """The order waits no more. O(1)."""
         settlement = self.listing.settlement
         assert settlement is not None, "the order is not backed by money"
+        if self.exposure is not None:
+            self.account.expose(settlement, self.exposure, NO_EXPOSURE)
+            self.exposure = None
+            return
         self.account.balance(settlement.asset_of(self.side)).held -= self.held
         self.held = 0
 
@@ -452,7 +466,7 @@ class OrderList:
     An order that has ended still knows its list, but the list forgets it. So no cycle of references remains.
     """
 
-    __slots__ = ("account", "entry_id", "held_base", "held_quote", "list_id", "listing", "orders")
+    __slots__ = ("account", "entry_id", "exposure", "held_base", "held_quote", "list_id", "listing", "orders")
 
     def __init__(self, member: Order) -> None:
         """The list of this order, still empty."""
@@ -463,6 +477,7 @@ class OrderList:
         self.orders: list[Order] = []
         self.held_base: i64 = 0
         self.held_quote: i64 = 0
+        self.exposure: Exposure = NO_EXPOSURE
 
     def add(self, order: Order) -> None:
         order.order_list = self
@@ -481,14 +496,24 @@ class OrderList:
     def needed(self, side: i64, changed: dict[int, Leg]) -> int:
         """What it would hold of the asset of this side if some of its orders, by order id, had other terms."""
         assert self.listing.settlement is not None, "the list is not backed by money"
+        entry, others = self.legs(changed)
+        return self.listing.settlement.needed_by_list(side, entry, others)
+
+    def legs(self, changed: dict[int, Leg]) -> tuple[Leg | None, list[Leg]]:
+        """Its entry if that is live, and its other orders. `changed` replaces some of them, by order id."""
         legs = {order.order_id: order.leg() for order in self.orders} | changed
         entry = legs.pop(self.entry_id, None)
-        return self.listing.settlement.needed_by_list(side, entry, [*legs.values()])
+        return entry, [*legs.values()]
 
     def hold(self) -> None:
         """Hold what its orders need now. O(1)."""
         settlement = self.listing.settlement
-        if settlement is not None:
+        if settlement is not None and settlement.contract is not None:
+            entry, others = self.legs({})
+            exposure = settlement.exposure(entry, others)
+            self.account.expose(settlement, self.exposure, exposure)
+            self.exposure = exposure
+        elif settlement is not None:
             base: i64 = self.needed(SELL, {})
             quote: i64 = self.needed(BUY, {})
             if base != self.held_base:
@@ -565,7 +590,7 @@ class PriceLevel:
         self.order_count -= 1
         if self.recorder.is_on:
             self.recorder.record(order.order_id, self.rank, NONE, -shown, self.quantity, self.order_count)
-        if order.held != 0:
+        if order.held != 0 or order.exposure is not None:
             order.release()
 
     def has_room_for(self, quantity: int) -> bool:
@@ -642,6 +667,12 @@ class Account:
         if balance is None:
             balance = self.balances[asset] = Balance()
         return balance
+
+    def expose(self, settlement: Settlement, before: Exposure | None, after: Exposure) -> None:
+        """One of its orders or lists in a contract has changed. O(1)."""
+        contract = settlement.contract
+        assert contract is not None
+        contract.expose(contract.position(self.name, self.balance(settlement.quote_asset)), before, after)
 
 
 def order_of(row: OrderRow, request: OrderRequest, listing: Listing, account: Account) -> Order:

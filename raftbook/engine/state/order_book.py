@@ -23,11 +23,11 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final
 
-from raftbook.engine.state.listing import Listing
+from raftbook.engine.instrument.listing import Listing
 from raftbook.engine.state.order import PriceLevel
 from raftbook.engine.state.ranks import Ranks
 from raftbook.engine.state.trail import Trail
-from raftbook.vocabulary.codes import ABOVE, BUY, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
+from raftbook.vocabulary.codes import ABOVE, BUY, CLOSED, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.execution import ChangeRecorder, Touched
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
+    from raftbook.engine.instrument.calendar import Calendar
     from raftbook.engine.state.order import Order, OrderList
     from raftbook.vocabulary.records import Instrument
 
@@ -163,12 +164,16 @@ class OrderBook:
 
     `inactive` has the exits of lists that have not started, by order id. `due_lists` has those of their lists whose
     entries are filled, by list id and in that sequence.
+
+    `place` counts the instruments that were added before it. It has a `calendar` if it has a schedule. During a
+    volatility auction, `volatile_since` is the log time at which that began.
     """
 
     __slots__ = (
         "asks",
         "bids",
         "buy_trail",
+        "calendar",
         "due_lists",
         "first_sequence",
         "highest_trade",
@@ -180,6 +185,7 @@ class OrderBook:
         "listing",
         "lowest_trade",
         "phase",
+        "place",
         "recorder",
         "sell_trail",
         "sequence",
@@ -189,10 +195,14 @@ class OrderBook:
         "trades",
         "trades_before",
         "until_uncross",
+        "volatile_since",
     )
 
-    def __init__(self, instrument: Instrument) -> None:
+    def __init__(self, instrument: Instrument, place: int) -> None:
         self.listing = Listing(instrument)
+        self.place = place
+        self.calendar: Calendar | None = None
+        self.volatile_since: i64 = NONE
         self.symbol = instrument.symbol
         self.phase: i64 = TRADING
         """The number of the trading status."""
@@ -248,6 +258,16 @@ class OrderBook:
             and self.buy_trail.queue.head is None
             and self.sell_trail.queue.head is None
         )
+
+    @property
+    def refuses_cancels(self) -> bool:
+        """With phases, it takes them while it is closed. Otherwise orders would hold their money over the weekend."""
+        return self.phase == CLOSED and (self.calendar is None or not self.calendar.has_phases)
+
+    def live_orders(self) -> list[Order]:
+        """By order id. O(n log n)."""
+        resting = [*self.bids.unpriced, *self.bids.orders(), *self.asks.unpriced, *self.asks.orders()]
+        return sorted([*resting, *self.stops(), *self.inactive.values()], key=attrgetter("order_id"))
 
     def stops(self) -> list[Order]:
         """Those that are untriggered, in the order in which they arrived. O(n log n)."""

@@ -13,6 +13,8 @@ from raftbook.vocabulary.event_bytes import order_names
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.state.order_book import OrderBook
+
 
 IDLE_ACCOUNTS: Final = 1_000
 """So many accounts may stay without live orders, because accounts that only take come back with every order."""
@@ -102,6 +104,20 @@ class OrderRegistry:
         if order.order_list is not None:
             order.order_list.orders.remove(order)
         self.closed.add(order)
+
+    def limit_open_orders(self, book: OrderBook) -> None:
+        """Take the instrument's `max_open_orders`. Its live orders are counted for as long as it has one."""
+        symbol, limit = book.symbol, book.instrument.max_open_orders
+        if (limit is not None) != (symbol in self.limited_symbols):
+            for order in book.live_orders():
+                if limit is None:
+                    self._count_out(order.account, symbol)
+                else:
+                    order.account.open_counts[symbol] = order.account.open_counts.get(symbol, 0) + 1
+        if limit is None:
+            self.limited_symbols.pop(symbol, None)
+        else:
+            self.limited_symbols[symbol] = limit
 
     def has_too_many_open(self, account_name: str, symbol: str, more: int) -> bool:
         """Whether the account's live orders in this instrument, and so many `more`, are as many as it may have."""

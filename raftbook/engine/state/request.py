@@ -17,12 +17,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from raftbook.engine.state.order import OrderRequest, Terms, tail_of
+from raftbook.engine.state.order import Order, OrderRequest, Terms, tail_of
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import (
     ARRAY,
     FALSE,
     HEAD_SIZES,
+    NEGATIVE,
     NULL,
     SHORT_TEXT_SIZES,
     TEXT,
@@ -65,7 +66,7 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import Account, Order
+    from raftbook.engine.state.order import Account
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.vocabulary.commands import Command
@@ -129,6 +130,7 @@ class Request(OrderRequest):
         "is_exit",
         "known_account",
         "known_order",
+        "least_price",
         "not_after",
         "number_decimals",
         "order_id",
@@ -154,6 +156,8 @@ class Request(OrderRequest):
         self._names: dict[bytes, _Names] = {}
         self.feature_level: i64 = 1
         """That of the exchange. It decides which client order ids are valid, and whether there is `spend`."""
+        self.least_price: i64 = 1
+        """The lowest mantissa of a price in the log, at that level. BELOW_ZERO allows any."""
         self.raw = b""
         self.at: i64 = 0
         """After the number that was read last."""
@@ -296,7 +300,7 @@ class Request(OrderRequest):
         self.time_in_force = time_in_force = raw[at + 2]
         if not (BUY <= side <= SELL and LIMIT <= order_type <= LAST_ORDER_TYPE and GTC <= time_in_force <= GTD):
             raise ValueError(_NO_WORD)
-        self.price = self._number(raw, at + 3, 1)
+        self.price = self._number(raw, at + 3, self.least_price)
         self.price_decimals = self.number_decimals
         if form == _SPENDING_ORDER:
             self._pass_over_quantity(raw)
@@ -335,7 +339,7 @@ class Request(OrderRequest):
 
     def _read_replace_order(self, raw: bytes, at: i64, form: i64) -> i64:
         self.time_in_force = NONE
-        self.price = self._number(raw, self._read_order_name(raw, at), 1)
+        self.price = self._number(raw, self._read_order_name(raw, at), self.least_price)
         self.price_decimals = self.number_decimals
         self.quantity = self._number(raw, self.at, 0)
         self.quantity_decimals = self.number_decimals
@@ -362,7 +366,7 @@ class Request(OrderRequest):
 
     def _read_later_terms(self, raw: bytes, at: i64, least_display_quantity: i64) -> i64:
         self.has_later_terms = True
-        self.stop_price = self._number(raw, at, 1)
+        self.stop_price = self._number(raw, at, self.least_price)
         self.stop_price_decimals = self.number_decimals
         self.display_quantity = self._number(raw, self.at, least_display_quantity)
         self.display_quantity_decimals = self.number_decimals
@@ -454,7 +458,12 @@ class Request(OrderRequest):
         at += 1
         if self.original is not None:
             return self._any_number(CborReader(raw, at))
-        mantissa = head_at(raw, at, UNSIGNED)
+        if raw[at] < NEGATIVE:
+            mantissa = head_at(raw, at, UNSIGNED)
+        elif head_at(raw, at, NEGATIVE) < MAX_INTEGER:
+            mantissa = BELOW_ZERO
+        else:
+            raise ValueError("a number that is out of range")
         at += HEAD_SIZES[raw[at]]
         self.number_decimals = raw[at]
         self.at = at + 1
@@ -477,6 +486,11 @@ class Request(OrderRequest):
         return BELOW_ZERO if mantissa < 0 else mantissa
 
     # The whole command.
+
+    @property
+    def counts_from_floor(self) -> bool:
+        """Whether its price is that of a plain call. Like all integers of the engine, it counts from the floor."""
+        return self.plain != OTHER
 
     def is_late(self, time: i64) -> bool:
         """Whether the time has passed until which it may be executed."""
@@ -504,7 +518,13 @@ class Request(OrderRequest):
         account, name = self.account, self.client_order_id.decode()
         if self.plain == CANCEL_ORDER:
             return CancelOrder(account, or_none(self.order_id), name or None)
-        price = None if self.price == NONE else Number(self.price, self.price_decimals)
+        known = self.known_order
+        listing = None if self.book is None else self.book.listing
+        if self.plain == REPLACE_ORDER:
+            listing = known.listing if isinstance(known, Order) else None
+        floor: int = 0 if listing is None else listing.instrument.floor
+        units: int = self.price
+        price = None if units == NONE else Number(units + floor, self.price_decimals)
         quantity = None if self.quantity == NONE else Number(self.quantity, self.quantity_decimals)
         if self.plain == REPLACE_ORDER:
             return ReplaceOrder(account, or_none(self.order_id), name or None, price, quantity)

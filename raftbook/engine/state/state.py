@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, final
 
 from mypy_extensions import mypyc_attr
 
+from raftbook.engine.instrument.listing import Settlement
 from raftbook.engine.state.event_writer import Journal
-from raftbook.engine.state.listing import Balance, Settlement
 from raftbook.engine.state.order import Account, OrderRequest, order_of
 from raftbook.engine.state.order_book import OrderBook
 from raftbook.engine.state.refused_orders import RefusedOrders
 from raftbook.engine.state.registry import OrderRegistry
-from raftbook.engine.state.request import Request
+from raftbook.engine.state.request import BELOW_ZERO, Request
+from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
@@ -24,11 +25,13 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     TRANSFER_LIMIT_LEVEL,
     TRANSFERS_KEPT_NS,
+    VENUE_LEVEL,
     Number,
     Role,
 )
 
 if TYPE_CHECKING:
+    from raftbook.engine.instrument.amounts import Balance
     from raftbook.engine.state.order import Order
     from raftbook.vocabulary.records import Instrument, NodeRecord
     from raftbook.vocabulary.types import Reason
@@ -182,6 +185,7 @@ class State:
         "refused_orders",
         "registry",
         "request",
+        "timetable",
         "watermarks",
     )
 
@@ -196,6 +200,7 @@ class State:
         self.funds = Funds()
         self.accounts: dict[str, AccountRecord] = {}
         self.cancel_times: list[tuple[int, str]] = []
+        self.timetable = Timetable()
         self.journal = Journal()
         self.request = Request(self.books, self.registry)
         self.refusal: int = COMMAND_REJECTED
@@ -214,6 +219,9 @@ class State:
             self.registry.closed.share()
         if level >= TRANSFER_LIMIT_LEVEL:
             self.funds.share(self.journal.time, self.registry.closed.kept)
+        if level >= VENUE_LEVEL:
+            self.request.least_price = BELOW_ZERO
+            self.journal.times_volatility = True
 
     def is_spent(self, invitation: str) -> bool:
         """Whether the invitation has added a node that was removed since. O(nodes)."""
@@ -230,22 +238,24 @@ class State:
     def open_book(self, instrument: Instrument) -> OrderBook:
         """The book of an instrument that is new."""
         symbol = instrument.symbol
-        book = self.books[symbol] = OrderBook(instrument)
+        book = self.books[symbol] = OrderBook(instrument, len(self.books))
         self.set_instrument(book, instrument)
-        if instrument.max_open_orders is not None:
-            self.registry.limited_symbols[symbol] = instrument.max_open_orders
         return book
 
     def set_instrument(self, book: OrderBook, instrument: Instrument) -> None:
-        """Give the instrument of a book its assets, or other fees."""
+        """Give the instrument of a book its assets, or other fees or limits."""
         listing = book.listing
         self.instruments[instrument.symbol] = listing.instrument = instrument
-        if instrument.base_asset is None or instrument.quote_asset is None or instrument.fee_account is None:
+        listing.is_limited = any(limit is not None for limit in instrument.limits)
+        listing.is_spot = instrument.base_asset is not None
+        book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
+        self.registry.limit_open_orders(book)
+        if instrument.quote_asset is None or instrument.fee_account is None:
             return
-        base, quote = self.funds.assets[instrument.base_asset], self.funds.assets[instrument.quote_asset]
+        quote = self.funds.assets[instrument.quote_asset]
+        base = self.funds.assets[instrument.base_asset or quote.asset]
         fee_account = self.registry.account(instrument.fee_account)
-        own_fees = {} if listing.settlement is None else listing.settlement.own_fees
-        listing.settlement = Settlement(instrument, base, quote, fee_account.balance, own_fees)
+        listing.settlement = Settlement(instrument, base, quote, fee_account.balance, listing.settlement)
 
     def account_record(self, name: str) -> AccountRecord:
         return self.accounts.get(name) or AccountRecord(name)

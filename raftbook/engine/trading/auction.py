@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftbook.engine.state.amounts import product_fits
+from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.matching import after_fill, why_it_cannot_rest
 from raftbook.engine.trading.settlement import settle
@@ -47,6 +47,14 @@ def indication(book: OrderBook) -> Indication:
     side = None if demand == supply else Side.BUY if demand > supply else Side.SELL
     traded, imbalance = min(demand, supply), abs(demand - supply)
     return Indication(price, min(traded, MAX_INTEGER), min(imbalance, MAX_INTEGER), side)
+
+
+def has_work(book: OrderBook) -> bool:
+    """Whether an uncross would trade or cancel something. O(1)."""
+    best_bid = book.bids.best
+    if best_bid is not None and book.asks.reaches(best_bid.price):
+        return True
+    return book.bids.unpriced.head is not None or book.asks.unpriced.head is not None or len(book.until_uncross) > 0
 
 
 def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
@@ -147,10 +155,15 @@ def _steps(side: BookSide, farthest: int, end: int) -> Iterator[tuple[int, int]]
     yield end, 0
 
 
+def _highest_price(book: OrderBook) -> int:
+    tick, contract = book.instrument.tick_size, book.listing.contract
+    return MAX_INTEGER // tick * tick if contract is None else contract.width - tick
+
+
 def _clearing(book: OrderBook) -> _Clearing | None:
     """The best price, None where nothing can trade, or nothing says at which price."""
     tick = book.instrument.tick_size
-    highest_price = MAX_INTEGER // tick * tick
+    highest_price = _highest_price(book)
     demand = _Walk(book.bids, farthest=highest_price, end=0)
     supply = _Walk(book.asks, farthest=tick, end=highest_price + tick)
     if demand.next_price < supply.next_price:
@@ -197,7 +210,7 @@ def _choose(lowest: int, highest: int, book: OrderBook) -> int | None:
     if book.last_price is not None:
         return min(max(book.last_price, lowest), highest)
     tick = book.instrument.tick_size
-    has_low_end, has_high_end = lowest > tick, highest < MAX_INTEGER // tick * tick
+    has_low_end, has_high_end = lowest > tick, highest < _highest_price(book)
     if has_low_end and has_high_end:
         return lowest + (highest - lowest) // tick // 2 * tick
     if has_low_end or has_high_end:

@@ -5,10 +5,11 @@ Percentages are integers in hundredths of a percent, and every comparison is exa
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from raftbook.engine.state.amounts import Refusal
+from raftbook.engine.instrument.amounts import Refusal
 from raftbook.vocabulary.codes import BUY, NONE
+from raftbook.vocabulary.fields import TITLE
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
     DEFAULT_FEE_ACCOUNT,
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.order_book import OrderBook
-    from raftbook.vocabulary.commands import AddInstrument
+    from raftbook.vocabulary.commands import AddInstrument, SetLimits
     from raftbook.vocabulary.types import Number
 
 _STOP_PROTECTION: Final = 500
@@ -117,46 +118,85 @@ def instrument_of(command: AddInstrument) -> Instrument | Refusal:
         if not 0 <= decimals <= MAX_DECIMALS:
             return _invalid(f"{name} must be from 0 to {MAX_DECIMALS}")
     prices, quantities = command.price_decimals, command.quantity_decimals
-    units: dict[str, int | None] = {}
-    for name, number, decimals, largest in (
-        ("tick_size", command.tick_size, prices, MAX_INTEGER),
-        ("lot_size", command.lot_size, quantities, MAX_INTEGER),
-        ("min_quantity", command.min_quantity, quantities, MAX_INTEGER),
-        ("max_quantity", command.max_quantity, quantities, MAX_INTEGER),
-        ("min_notional", command.min_notional, prices + quantities, MAX_INTEGER),
-        ("max_notional", command.max_notional, prices + quantities, MAX_INTEGER),
-        ("price_band", command.price_band, PERCENT_DECIMALS, MOST_PERCENT),
-        ("market_protection", command.market_protection, PERCENT_DECIMALS, MOST_PERCENT),
+    tick_size = _limit_in_units("tick_size", command.tick_size, prices, MAX_INTEGER)
+    if isinstance(tick_size, Refusal):
+        return tick_size
+    lot_size = _limit_in_units("lot_size", command.lot_size, quantities, MAX_INTEGER)
+    if isinstance(lot_size, Refusal):
+        return lot_size
+    prevention = command.self_trade_prevention or SelfTradePrevention.NONE
+    bare = Instrument(command.symbol, prices, quantities, tick_size, lot_size, self_trade_prevention=prevention)
+    instrument = _with_named_limits(bare._replace(title=command.title), command, zero_removes=False)
+    if isinstance(instrument, Refusal):
+        return instrument
+    if command.title is not None and not TITLE.allows(command.title):
+        return _invalid(f"title must be {TITLE.allowed}")
+    if command.floor_price is not None or command.cap_price is not None:
+        instrument = _with_range(instrument, command)
+    return instrument if isinstance(instrument, Refusal) else _with_assets(instrument, command)
+
+
+def with_limits(instrument: Instrument, command: SetLimits) -> Instrument | Refusal:
+    """The instrument after this command. O(1)."""
+    if all(getattr(command, name) is None for name in command._fields[1:-1]):
+        return _invalid("name a limit that shall change; 0 removes it")
+    return _with_named_limits(instrument, command, zero_removes=True)
+
+
+def _with_named_limits(instrument: Instrument, command: object, *, zero_removes: bool) -> Instrument | Refusal:
+    quantities = instrument.quantity_decimals
+    notionals = instrument.price_decimals + quantities
+    changes: dict[str, Any] = {}
+    for name, decimals, largest in (
+        ("min_quantity", quantities, MAX_INTEGER),
+        ("max_quantity", quantities, MAX_INTEGER),
+        ("min_notional", notionals, MAX_INTEGER),
+        ("max_notional", notionals, MAX_INTEGER),
+        ("price_band", PERCENT_DECIMALS, MOST_PERCENT),
+        ("market_protection", PERCENT_DECIMALS, MOST_PERCENT),
     ):
-        value = _limit_in_units(name, number, decimals, largest)
-        if isinstance(value, Refusal):
-            return value
-        units[name] = value
+        number: Number | None = getattr(command, name)
+        if number is not None:
+            units = None if zero_removes and number.mantissa == 0 else _limit_in_units(name, number, decimals, largest)
+            if isinstance(units, Refusal):
+                return units
+            changes[name] = units
+    instrument = instrument._replace(**changes)
     for what in ("quantity", "notional"):
-        minimum, maximum = units[f"min_{what}"], units[f"max_{what}"]
+        minimum, maximum = getattr(instrument, f"min_{what}"), getattr(instrument, f"max_{what}")
         if minimum is not None and maximum is not None and minimum > maximum:
             return _invalid(f"min_{what} must not be above max_{what}")
-    if command.max_open_orders is not None and not 0 < command.max_open_orders <= MAX_INTEGER:
+    most: int | None = getattr(command, "max_open_orders", None)
+    if most is None:
+        return instrument
+    if not (0 if zero_removes else 1) <= most <= MAX_INTEGER:
         return _invalid("max_open_orders must be above zero and fit 64 bits")
-    tick_size, lot_size = units["tick_size"], units["lot_size"]
-    assert tick_size is not None, "every instrument has a tick"
-    assert lot_size is not None, "every instrument has a lot"
-    instrument = Instrument(
-        command.symbol,
-        prices,
-        quantities,
-        tick_size,
-        lot_size,
-        units["min_quantity"],
-        units["max_quantity"],
-        units["min_notional"],
-        units["price_band"],
-        units["market_protection"],
-        command.max_open_orders,
-        command.self_trade_prevention or SelfTradePrevention.NONE,
-        max_notional=units["max_notional"],
+    return instrument._replace(max_open_orders=most or None)
+
+
+def _with_range(instrument: Instrument, command: AddInstrument) -> Instrument | Refusal:
+    if command.floor_price is None or command.cap_price is None or command.quote_asset is None:
+        return _invalid("a contract needs a floor_price, a cap_price and a quote_asset")
+    if command.base_asset is not None or command.fee_asset is not None:
+        return _invalid("a contract has no base_asset and no fee_asset")
+    floor, cap = (
+        command.floor_price.to_units(instrument.price_decimals),
+        command.cap_price.to_units(instrument.price_decimals),
     )
-    return _with_assets(instrument, command)
+    contract = instrument._replace(floor_price=floor, cap_price=cap)
+    fault = fault_of_range(contract)
+    return contract if fault is None else _invalid(fault)
+
+
+def fault_of_range(contract: Instrument) -> str | None:
+    floor, cap, tick_size = contract.floor_price, contract.cap_price, contract.tick_size
+    if floor is None or cap is None or floor % tick_size != 0 or cap % tick_size != 0:
+        return "floor_price and cap_price must be multiples of the tick size"
+    if cap - floor < 2 * tick_size:
+        return "cap_price must be at least two ticks above floor_price"
+    if max(-floor, cap, cap - floor) > MAX_INTEGER:
+        return "floor_price, cap_price and their distance must fit 64 bits"
+    return None
 
 
 def _with_assets(instrument: Instrument, command: AddInstrument) -> Instrument | Refusal:
@@ -165,7 +205,7 @@ def _with_assets(instrument: Instrument, command: AddInstrument) -> Instrument |
         if (command.maker_fee, command.taker_fee, command.fee_account, command.fee_asset) == (None,) * 4:
             return instrument
         return _invalid("only an instrument with a base_asset and a quote_asset has fees")
-    if base is None or quote is None or base == quote:
+    if (base is None and not instrument.is_contract) or quote is None or base == quote:
         return _invalid("name both base_asset and quote_asset, and not the same")
     fee_asset = command.fee_asset if command.fee_asset == FeeAsset.RECEIVED else None
     fees = fees_of(command.maker_fee, command.taker_fee, fee_asset)
@@ -197,9 +237,7 @@ def fees_of(
     return maker, taker
 
 
-def _limit_in_units(name: str, number: Number | None, decimals: int, largest: int) -> int | Refusal | None:
-    if number is None:
-        return None
+def _limit_in_units(name: str, number: Number, decimals: int, largest: int) -> int | Refusal:
     units = number.to_units(decimals)
     if units is None or not 0 < units <= largest:
         fits = "fit 64 bits" if largest == MAX_INTEGER else f"be at most {largest // 10**decimals}"

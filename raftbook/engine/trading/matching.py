@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.amounts import product_fits
+from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.limits import set_reach
 from raftbook.engine.trading.self_trade import available_to, prevent_self_trade

@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.amounts import Refusal, decimal_text
-from raftbook.engine.state.listing import Fees, Settlement, fee_on
+from raftbook.engine.instrument.amounts import Refusal, decimal_text, fee_on
+from raftbook.engine.instrument.contract import NO_EXPOSURE
+from raftbook.engine.instrument.listing import Fees, Settlement
 from raftbook.engine.trading.limits import set_reach
 from raftbook.vocabulary.codes import NO_PREVENTION, NONE, SELL
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Reason
@@ -20,6 +21,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.instrument.contract import Contract, Exposure
     from raftbook.engine.state.order import Account, Order, PriceLevel
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
@@ -34,7 +36,11 @@ def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quant
     assert maker_fees is not None
     assert taker_fees is not None
     traded = settlement.base_amount(quantity)
-    cost = settlement.quote_amount(price * quantity)
+    contract = settlement.contract
+    if contract is None:  # noqa: SIM108 (compiled, an i64 in a conditional expression becomes an object)
+        cost = settlement.quote_amount(price * quantity)
+    else:
+        cost = contract.smaller_stake(price, quantity)
     taker_fee = fee_on(cost, taker_fees.taker)
     maker_fee = fee_on(cost, maker_fees.maker)
     if maker_fees.maker < 0:
@@ -44,8 +50,15 @@ def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quant
     elif settlement.pays_in_base(maker.side):
         maker_fee = fee_on(traded, maker_fees.maker)
     settlement.maker_fee, settlement.taker_fee = maker_fee, taker_fee
-    _move(settlement, taker, traded, cost, taker_fee)
-    _move(settlement, maker, traded, cost, maker_fee)
+    if contract is None:
+        _move(settlement, taker, traded, cost, taker_fee)
+        _move(settlement, maker, traded, cost, maker_fee)
+    elif maker.side == SELL:
+        _stake(settlement, contract, taker, quantity, price, taker_fee)
+        _stake(settlement, contract, maker, -quantity, price, maker_fee)
+    else:
+        _stake(settlement, contract, maker, quantity, price, maker_fee)
+        _stake(settlement, contract, taker, -quantity, price, taker_fee)
     maker.hold()
     if taker.level is not None:
         taker.hold()
@@ -66,6 +79,34 @@ def _move(settlement: Settlement, order: Order, traded: i64, cost: i64, fee: i64
     else:
         base.amount -= fee
         settlement.base_fee_balance.amount += fee
+
+
+def _stake(settlement: Settlement, contract: Contract, order: Order, bought: i64, price: i64, fee: i64) -> None:
+    """One side of a trade in a contract. The buyer comes first."""
+    account = order.account
+    contract.trade(contract.position(account.name, account.balance(settlement.quote_asset)), bought, price, fee)
+    settlement.fee_balance.amount += fee
+
+
+def refusal_in_contract(
+    settlement: Settlement, account: Account | None, before: Exposure | None, after: Exposure, what: str = "order"
+) -> Refusal | None:
+    """Why an order or a list of the account cannot get this exposure. `before` is the one that it has. O(1)."""
+    contract = settlement.contract
+    assert contract is not None
+    position = None if account is None else contract.positions.get(account.name)
+    quantity = 0 if position is None else position.quantity
+    total = (NO_EXPOSURE if position is None else position.exposure).plus(before or NO_EXPOSURE, -1).plus(after, 1)
+    if max(total.buy_leaves + quantity, total.sell_leaves - quantity) > MAX_INTEGER:
+        return Refusal(Reason.OUT_OF_RANGE, "the position would not fit 64 bits if all orders of this side traded")
+    more = contract.needed(quantity, total) - (0 if position is None else position.held)
+    free: int = free_funds(settlement, account, SELL)
+    if more <= free:
+        return None
+    needed, has = decimal_text(more, settlement.quote_decimals), decimal_text(free, settlement.quote_decimals)
+    return Refusal(
+        Reason.INSUFFICIENT_FUNDS, f"the {what} needs {needed} {settlement.quote_asset}, but only {has} is free"
+    )
 
 
 def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i64:

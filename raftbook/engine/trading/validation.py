@@ -20,11 +20,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.amounts import Refusal, decimal_text, product_fits
+from raftbook.engine.instrument.amounts import Refusal, decimal_text, product_fits
 from raftbook.engine.state.order import Terms, number_in, trigger_of
 from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
 from raftbook.engine.trading.limits import beyond_limits, price_of_buying_stop
-from raftbook.engine.trading.settlement import ANY_QUANTITY, at_market, free_funds, refusal_without_funds
+from raftbook.engine.trading.settlement import (
+    ANY_QUANTITY,
+    at_market,
+    free_funds,
+    refusal_in_contract,
+    refusal_without_funds,
+)
 from raftbook.vocabulary.codes import (
     ABOVE,
     BUY,
@@ -59,7 +65,7 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.listing import Listing, Settlement
+    from raftbook.engine.instrument.listing import Listing, Settlement
     from raftbook.engine.state.order import Order, Tail
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
@@ -77,7 +83,7 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
     if misshapen is not None:
         return misshapen
     if request.tail is None:
-        terms = _terms_of_request(request, book.listing, time)
+        terms = _terms_of_request(request, book, time)
     else:
         terms = _terms_with_tail(request, request.tail, book, time)
     if not isinstance(terms, Terms):
@@ -86,7 +92,7 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
         refusal = _set_quantity(request, book, terms)
         if refusal is not None:
             return refusal
-    if request.order_type == STOP and request.side == BUY and book.listing.settlement is not None:
+    if request.order_type == STOP and request.side == BUY and book.listing.is_spot:
         terms.keep_as_entered()
         refusal = _set_price_of_stop(terms, request.tail, book)
         if refusal is not None:
@@ -124,21 +130,22 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
     return terms
 
 
-def _terms_of_request(request: Request, listing: Listing, time: i64) -> Terms | Refusal:
+def _terms_of_request(request: Request, book: OrderBook, time: i64) -> Terms | Refusal:
     """In units, and on tick and lot. They are `request.terms`, and so those of the next command later."""
-    terms = request.terms
+    terms, listing = request.terms, book.listing
     terms.expire_time = request.expire_time
     if request.time_in_force == DAY:
-        terms.expire_time = _end_of_day(time)
+        terms.expire_time = _end_of_day(book, time)
     if terms.expire_time != NONE and terms.expire_time <= time:
         return _EXPIRED
-    terms.price = _units(request.price, request.price_decimals, listing.price_decimals, listing.tick_size)
+    if listing.is_contract:
+        terms.price = _price(request, "price", request.price, request.price_decimals, listing)
+    else:  # The same, without one call.
+        terms.price = _units(request.price, request.price_decimals, listing.price_decimals, listing.tick_size)
     if terms.price == _INVALID:
         return _price_refusal("price", request, listing)
     if request.stop_price != NONE:
-        terms.stop_price = _units(
-            request.stop_price, request.stop_price_decimals, listing.price_decimals, listing.tick_size
-        )
+        terms.stop_price = _price(request, "stop_price", request.stop_price, request.stop_price_decimals, listing)
         if terms.stop_price == _INVALID:
             return _price_refusal("stop_price", request, listing)
     terms.quantity = _units(request.quantity, request.quantity_decimals, listing.quantity_decimals, listing.lot_size)
@@ -156,7 +163,7 @@ def _terms_of_request(request: Request, listing: Listing, time: i64) -> Terms | 
 def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
     """As `_terms_of_request`, with the rules of the fields in the tail. O(`peg_offset`)."""
     peg, offset = tail.fields.get("peg"), tail.fields.get("peg_offset")
-    terms = _terms_of_request(request, book.listing, time)
+    terms = _terms_of_request(request, book, time)
     if peg is None or (not isinstance(terms, Terms) and terms.reason is Reason.EXPIRED):
         return terms
     side = book.side_of(request.side) if peg == SAME_SIDE else book.opposite_of(request.side)
@@ -225,6 +232,9 @@ def _would_trigger(request: Request, terms: Terms, book: OrderBook) -> bool:
 def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: Settlement) -> Refusal | None:
     account, side = request.known_account, request.side
     fees = settlement.fees_of(request.account)
+    if settlement.contract is not None:
+        exposure = settlement.contract.exposure(side, terms.price, terms.quantity, fees.highest)
+        return refusal_in_contract(settlement, account, None, exposure)
     if side == SELL or terms.price != NONE:
         needed = settlement.needed(side, terms.price, terms.quantity, fees)
         return refusal_without_funds(settlement, account, side, needed, 0)
@@ -235,8 +245,10 @@ def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: 
     return refusal_without_funds(settlement, account, side, NONE, 0) if reason is Reason.INSUFFICIENT_FUNDS else None
 
 
-def _end_of_day(time: i64) -> i64:
-    """Where the next day of UTC begins."""
+def _end_of_day(book: OrderBook, time: i64) -> i64:
+    """When a `day` order expires. Without phases, that is when the next day of UTC begins."""
+    if book.calendar is not None and book.calendar.has_phases:
+        return book.calendar.end_of_day(time)
     days: int = time // DAY_NS + 1
     return min(days * DAY_NS, MAX_INTEGER)
 
@@ -248,7 +260,7 @@ def judge_replace(request: Request, order: Order, book: OrderBook, time: i64) ->
         return misshapen
     if request.expire_time != NONE and request.expire_time <= time:
         return _EXPIRED
-    changed = _terms_of_request(request, book.listing, -1)
+    changed = _terms_of_request(request, book, -1)
     if not isinstance(changed, Terms):
         return changed
     terms = order.terms()
@@ -286,7 +298,11 @@ def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip:
     settlement = book.listing.settlement
     if refusal is None and settlement is not None and order.order_list is None:
         fees = settlement.fees_of(order.account.name)
-        needed = settlement.needed(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
+        leaves = terms.quantity - order.filled_quantity
+        if settlement.contract is not None:
+            exposure = settlement.contract.exposure(order.side, terms.price, leaves, fees.highest)
+            return refusal_in_contract(settlement, order.account, order.exposure, exposure)
+        needed = settlement.needed(order.side, terms.price, leaves, fees)
         refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
     return refusal
 
@@ -312,12 +328,13 @@ def repeats(request: Request, order: Order) -> bool:
     price.
     """
     listing, entered = order.listing, order.entered_terms()
-    prices, quantities = listing.price_decimals, listing.quantity_decimals
+    quantities = listing.quantity_decimals
     return (
         order.matches(request)
-        and _units(request.price, request.price_decimals, prices, 1) == entered.price
+        and _price(request, "price", request.price, request.price_decimals, listing) == entered.price
         and _names_quantity(request, entered, listing)
-        and _units(request.stop_price, request.stop_price_decimals, prices, 1) == entered.stop_price
+        and _price(request, "stop_price", request.stop_price, request.stop_price_decimals, listing)
+        == entered.stop_price
         and _units(request.display_quantity, request.display_quantity_decimals, quantities, 1)
         == entered.display_quantity
         and request.expire_time == (entered.expire_time if order.time_in_force == GTD else NONE)
@@ -357,15 +374,37 @@ def _units(mantissa: i64, decimals: i64, wanted_decimals: i64, step: i64) -> i64
     return mantissa
 
 
+def _price(request: Request, name: str, mantissa: i64, decimals: i64, listing: Listing) -> i64:
+    """As `_units`, for the price in this field. In a contract it counts from the floor, and must be below the cap."""
+    contract = listing.contract
+    if contract is None or mantissa == NONE:
+        return _units(mantissa, decimals, listing.price_decimals, listing.tick_size)
+    is_whole = mantissa != BELOW_ZERO and decimals != BEYOND_64_BITS  # Else the request has only a sign of it.
+    number: Number = Number(mantissa, decimals) if is_whole else getattr(request.command(), name)
+    units = number.to_units(listing.price_decimals)
+    if units is None or units % listing.instrument.tick_size != 0:
+        return _INVALID
+    price = units if request.counts_from_floor else units - contract.floor
+    return price if 0 < price < contract.width else _INVALID
+
+
 def _price_refusal(name: str, request: Request, listing: Listing) -> Refusal:
-    """Why the number in this field is not a price of the instrument."""
-    units = getattr(request.command(), name).to_units(listing.price_decimals)
+    return refusal_of_price(name, getattr(request.command(), name), listing, "be above {} and below {}")
+
+
+def refusal_of_price(name: str, price: Number, listing: Listing, bounds: str) -> Refusal:
+    """Why this is not a price of the instrument. `bounds` has a place for the floor and one for the cap."""
+    decimals, contract = listing.price_decimals, listing.contract
+    units = price.to_units(decimals)
     if units is None:
-        return Refusal(Reason.PRICE_TOO_PRECISE, f"{name} may have at most {listing.price_decimals} decimals")
+        return Refusal(Reason.PRICE_TOO_PRECISE, f"{name} may have at most {decimals} decimals")
     if units % listing.instrument.tick_size:
-        tick = decimal_text(listing.tick_size, listing.price_decimals)
+        tick = decimal_text(listing.tick_size, decimals)
         return Refusal(Reason.PRICE_NOT_ON_TICK, f"{name} must be a multiple of the tick size {tick}")
-    return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
+    if contract is None:
+        return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
+    floor, cap = decimal_text(contract.floor, decimals), decimal_text(contract.floor + contract.width, decimals)
+    return Refusal(Reason.PRICE_OUTSIDE_RANGE, f"{name} must {bounds.format(floor, cap)}")
 
 
 def _quantity_refusal(name: str, request: Request, listing: Listing) -> Refusal:
@@ -405,6 +444,7 @@ _WOULD_TRADE: Final = Refusal(
 _WOULD_TRIGGER: Final = Refusal(
     Reason.WOULD_TRIGGER, "the last trade has reached stop_price already; enter another one, or drop if_reached"
 )
+_AMOUNT_IN_CONTRACT: Final = _invalid("an order in a contract cannot have spend or proceeds; give it a quantity")
 _NOBODY_SELLS: Final = Refusal(Reason.NO_LIQUIDITY, "there is no order to buy from")
 _NOBODY_BUYS: Final = Refusal(Reason.NO_LIQUIDITY, "there is no order to sell to")
 _NO_LEVEL_TO_PEG: Final = Refusal(
@@ -431,6 +471,8 @@ def _shape_of_new_order(request: Request, row: OrderTypeRow, book: OrderBook) ->
     """The words of these refusals and their sequence are part of the digest."""
     order_type, time_in_force = request.order_type, request.time_in_force
     if request.spend != NONE:
+        if book.listing.is_contract:
+            return _AMOUNT_IN_CONTRACT
         if book.listing.settlement is None or "spend" not in row.fields or request.side == SELL:
             return _invalid("spend needs a market order that buys, in an instrument with assets")
         if request.spend <= 0:
@@ -441,7 +483,7 @@ def _shape_of_new_order(request: Request, row: OrderTypeRow, book: OrderBook) ->
         if request.price == NONE:
             if not has(request, "peg"):
                 return _invalid(f"a {_label(order_type)} order needs a price")
-        elif request.price <= 0:
+        elif request.price <= 0 and not book.listing.is_contract:
             return _invalid("price must be above zero")
     elif request.price != NONE:
         return _invalid(f"a {_label(order_type)} order has no price; enter a limit or stop_limit order to set one")
@@ -471,9 +513,9 @@ def _shape_of_stop(request: Request, row: OrderTypeRow, book: OrderBook) -> Refu
             return _invalid(f"a {_label(request.order_type)} order needs a stop_price")
         if has(request, "if_reached"):
             return _invalid("if_reached needs a stop_price")
-    elif request.stop_price <= 0:
+    elif request.stop_price <= 0 and not book.listing.is_contract:
         return _invalid("stop_price must be above zero")
-    if not row.has_price and request.side == BUY and book.listing.settlement is not None:
+    if not row.has_price and request.side == BUY and book.listing.is_spot:
         if request.feature_level < BUYING_STOPS_LEVEL:
             return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
         if request.stop_price == NONE and book.last_trade == NONE:
@@ -487,6 +529,8 @@ def _shape_of_tail(request: Request, tail: Tail, row: OrderTypeRow, listing: Lis
     refusal = _not_allowed(tail, row)
     if refusal is not None:
         return refusal
+    if "proceeds" in tail.fields and listing.is_contract:
+        return _AMOUNT_IN_CONTRACT
     if "proceeds" in tail.fields and (listing.settlement is None or request.side == BUY):
         return _invalid("proceeds needs a market order that sells, in an instrument with assets")
     if tail.trailing_percent != NONE and not 0 < tail.trailing_percent < HUNDRED_PERCENT:
@@ -509,7 +553,7 @@ def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
     if price != NONE:
         if not row_of(order.order_type).has_price:
             return _invalid(f"a {_label(order.order_type)} order has no price")
-        if price <= 0:
+        if price <= 0 and not order.listing.is_contract:
             return _invalid("price must be above zero")
     if quantity == BELOW_ZERO:
         return _invalid("quantity must not be negative; zero cancels the order")
@@ -518,7 +562,7 @@ def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
             return _invalid("only a stop that has not been triggered has a stop_price to change")
         if order.stop_price == NONE:
             return _invalid("a replace cannot add a stop_price; cancel the order, and enter a new one")
-        if stop_price <= 0:
+        if stop_price <= 0 and not order.listing.is_contract:
             return _invalid("stop_price must be above zero")
     if tip != NONE:
         if not row_of(order.order_type).has_price or order.time_in_force in (IOC, FOK):

@@ -31,7 +31,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from raftbook.engine.invariants import check_money
+from raftbook.engine.money_invariants import check_money
 from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
 from raftbook.member.member import CONFIGURATION_ORIGIN
 from raftbook.replication.journal import REGULAR_COMMAND, Journal, ListedVoters

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from raftbook.desk.order_pasts import KnownOrder, is_exit
 from raftbook.doors.binance.common.labels import echo_in
-from raftbook.engine.state.listing import Fees
+from raftbook.engine.instrument.listing import Fees
 from raftbook.history.items import PreventedMatch
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text

@@ -14,7 +14,7 @@ from raftbook.doors.binance.common.rate_limits import key_limits
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.handlers.market import find_trades, named_instruments
 from raftbook.doors.binance.handlers.new_orders import LEVEL
-from raftbook.engine.state.listing import Fees
+from raftbook.engine.instrument.listing import Fees
 from raftbook.history.questions import TAKER, Find, Page
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text

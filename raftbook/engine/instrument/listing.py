@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter
 
-from raftbook.engine.state.amounts import product_fits
+from raftbook.engine.instrument.amounts import Balance, fee_on, product_fits
+from raftbook.engine.instrument.contract import NO_EXPOSURE, Contract, Exposure
 from raftbook.vocabulary.codes import BUY, NONE, RECEIVED, SELL
 from raftbook.vocabulary.event_bytes import SHORT_ARRAY, write_text
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent
@@ -21,22 +22,6 @@ if TYPE_CHECKING:
 
 _TOO_MUCH: Final = 2**64
 _ORDER_KINDS: Final = [kind for kind, event in enumerate(EVENT_CLASSES) if event is OrderEvent]
-
-
-@final
-class Balance:
-    """What an account has of an asset, in units of the asset. Its orders hold `held` of it."""
-
-    __slots__ = ("amount", "credit_limit", "held")
-
-    def __init__(self) -> None:
-        self.amount: i64 = 0
-        self.credit_limit: i64 = 0
-        self.held: i64 = 0
-
-    @property
-    def free(self) -> i64:
-        return self.amount + self.credit_limit - self.held
 
 
 @final
@@ -71,6 +56,8 @@ class Settlement:
     `fees` are those of all accounts that have none in `own_fees`. `fee_balance` gets them. If buyers pay in the base
     asset, `base_fee_balance` gets theirs; else it is None. `maker_fee` and `taker_fee` are the amounts that the last
     trade cost.
+
+    A `contract` has no base asset. Its sells hold the quote asset too, so that stands in for it.
     """
 
     __slots__ = (
@@ -79,6 +66,7 @@ class Settlement:
         "base_asset",
         "base_decimals",
         "base_fee_balance",
+        "contract",
         "fee_balance",
         "fees",
         "maker_fee",
@@ -96,8 +84,13 @@ class Settlement:
         base: AssetRecord,
         quote: AssetRecord,
         fee_balance_of: Callable[[str], Balance],
-        own_fees: dict[str, Fees],
+        before: Settlement | None,
     ) -> None:
+        """`before` is the settlement that this one replaces. Its positions and the fees of accounts stay."""
+        contract = None if before is None else before.contract
+        if contract is None and instrument.is_contract:
+            contract = Contract(instrument, quote.decimals)
+        self.contract: Contract | None = contract
         self.base_asset = base.asset
         self.quote_asset = quote.asset
         self.base_decimals: i64 = base.decimals
@@ -105,7 +98,7 @@ class Settlement:
         self.fee_balance = fee_balance_of(quote.asset)
         self.base_fee_balance = fee_balance_of(base.asset) if instrument.fee_asset == RECEIVED else None
         self.fees = Fees(instrument.maker_fee or 0, instrument.taker_fee or 0)
-        self.own_fees = own_fees
+        self.own_fees: dict[str, Fees] = {} if before is None else before.own_fees
         self.maker_fee: i64 = 0
         self.taker_fee: i64 = 0
         # Quantities and notionals become amounts by a factor or by a divisor. The other one is 1.
@@ -183,6 +176,17 @@ class Settlement:
         needed: int = self.needed(leg.side, leg.price, leg.leaves, leg.fees)
         return _TOO_MUCH if needed == NONE else needed
 
+    def exposure(self, entry: Leg | None, others: list[Leg]) -> Exposure:
+        """Of an order or a list in a contract. `others` are its pair or its exits: at most one of them can trade."""
+        contract = self.contract
+        assert contract is not None, "only orders in a contract have an exposure"
+        total = NO_EXPOSURE
+        for leg in others:
+            total = total.at_least(contract.exposure(leg.side, leg.price, leg.leaves, leg.fees.highest))
+        if entry is None:
+            return total
+        return total.plus(contract.exposure(entry.side, entry.price, entry.leaves, entry.fees.highest), 1)
+
     def base_amount(self, quantity: i64) -> i64:
         return _amount(quantity, self._base_factor, self._base_divisor)
 
@@ -194,6 +198,8 @@ class Settlement:
 class Listing:
     """`is_limited` says whether the instrument has limits at all. `settlement` is None if it has no assets.
 
+    `is_spot` says that it has a base and a quote asset. An order that buys there can wait only if it has a price.
+
     `closed_net_quantity` is what closed orders had bought minus what they had sold, also those that are forgotten. With
     it, bought = sold can be checked for ever. Only its value modulo 2**63 counts.
     """
@@ -202,7 +208,9 @@ class Listing:
         "closed_net_quantity",
         "heads",
         "instrument",
+        "is_contract",
         "is_limited",
+        "is_spot",
         "lot_size",
         "price_decimals",
         "quantity_decimals",
@@ -223,7 +231,9 @@ class Listing:
         self.lot_size: i64 = instrument.lot_size
         self.self_trade_prevention: i64 = int(instrument.self_trade_prevention)
         self.settlement: Settlement | None = None
-        self.is_limited = any(limit is not None for limit in instrument.limits)
+        self.is_contract = instrument.is_contract
+        self.is_limited = False
+        self.is_spot = False
         out = BytesWriter()
         write_text(out, instrument.symbol)
         self.closed_net_quantity: i64 = 0
@@ -233,6 +243,10 @@ class Listing:
         """How an OrderEvent of this instrument begins, by its kind."""
         self.scratch = out
         """Its orders write their texts here."""
+
+    @property
+    def contract(self) -> Contract | None:
+        return None if self.settlement is None else self.settlement.contract
 
 
 def _power_of_ten(exponent: int) -> int:
@@ -252,10 +266,3 @@ def _amount(units: i64, factor: i64, divisor: i64) -> i64:
     if not product_fits(units, factor, 0):
         return NONE
     return units * factor
-
-
-def fee_on(cost: i64, fee: i64) -> i64:
-    """Rounded down. The product of the two may be beyond 64 bits."""
-    if fee <= 0:
-        return 0
-    return cost // MOST_FEE * fee + cost % MOST_FEE * fee // MOST_FEE

@@ -1,0 +1,1 @@
+"""What an instrument is: its units, assets and fees, its contract, and its calendar."""

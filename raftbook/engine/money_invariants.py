@@ -1,0 +1,166 @@
+"""The invariants of money: balances, what orders hold, and the positions and the collateral of contracts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raftbook.engine.instrument.contract import NO_EXPOSURE
+from raftbook.vocabulary.codes import BUY, ENDED, NONE, SELL
+from raftbook.vocabulary.turns import let_others_run
+from raftbook.vocabulary.types import MAX_INTEGER
+
+if TYPE_CHECKING:
+    from raftbook.engine.instrument.contract import Contract, Exposure
+    from raftbook.engine.instrument.listing import Settlement
+    from raftbook.engine.state.order import Account, Order, OrderList
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.state import State
+
+
+def require(condition: bool, invariant: str) -> None:
+    if not condition:
+        raise broken(invariant)
+
+
+def broken(invariant: str) -> AssertionError:
+    return AssertionError(f"broken invariant: {invariant}")
+
+
+def broken_by(order: Order, invariant: str) -> AssertionError:
+    return broken(f"order {order.order_id}: {invariant}")
+
+
+def check_money(state: State) -> None:
+    """What SEMANTICS.md promises about money. O(live orders)."""
+    funds = state.funds
+    if not funds.assets and not state.timetable.unpaid:
+        return
+    totals, credit = dict.fromkeys(funds.assets, 0), dict.fromkeys(funds.assets, 0)
+    held_by_positions: dict[str, dict[str, int]] = {}
+    unpaid: list[str] = []
+    for book in state.books.values():
+        settlement, contract = book.listing.settlement, book.listing.contract
+        if settlement is not None and contract is not None:
+            _check_contract(state, book, settlement, contract)
+            asset = settlement.quote_asset
+            totals[asset] += contract.collateral
+            for name, position in contract.positions.items():
+                let_others_run()
+                held = held_by_positions.setdefault(name, {})
+                held[asset] = held.get(asset, 0) + position.held
+            if contract.settlement_price is not None and contract.holders:
+                unpaid.append(book.symbol)
+    waiting = [book.symbol for book in state.timetable.unpaid]
+    require(sorted(waiting) == sorted(unpaid), "each settled contract with holders waits to be paid")
+    for name, account in state.registry.accounts.items():
+        let_others_run()
+        held = _held_by_orders(account, held_by_positions.get(name, {}))
+        for asset, balance in account.balances.items():
+            # As variables of type int: compiled, the sums would be bound to 64 bits with what they add.
+            amount: int = balance.amount
+            credit_limit: int = balance.credit_limit
+            of_orders = held.pop(asset, 0)
+            require(credit_limit >= 0, f"account {name}: no credit limit is negative")
+            require(balance.held == of_orders, f"account {name}: it holds what its orders need of {asset}")
+            require(amount + credit_limit >= of_orders, f"account {name}: no less than nothing is free of {asset}")
+            totals[asset] += amount
+            credit[asset] += credit_limit
+        require(not held, f"account {name}: it has a balance of every asset that its orders hold")
+    require(
+        totals == funds.came_in,
+        "the balances of an asset and its collateral add up to its deposits minus its withdrawals",
+    )
+    require(credit == funds.credit, "the credit limits of an asset are added up")
+    for asset in funds.assets:
+        require(funds.has_room_for(asset, 0), f"{asset}: no balance can leave 64 bits")
+
+
+def _held_by_orders(account: Account, held: dict[str, int]) -> dict[str, int]:
+    """Adds to `held`, which has what its positions hold."""
+    for order in account.open_orders.values():
+        let_others_run()
+        settlement, fees = order.listing.settlement, order.fees
+        if settlement is None or fees is None:
+            if settlement is not None or fees is not None or order.held != 0:
+                raise broken_by(order, "it has fees, and holds something, if its instrument has assets")
+            continue
+        if settlement.contract is not None:
+            continue
+        if order.order_list is not None:
+            if order.held != 0:
+                raise broken_by(order, "its list holds for it")
+            if order is order.order_list.orders[0]:
+                _add_held_by_list(held, order.order_list, settlement)
+            continue
+        needed = settlement.needed(order.side, order.price, order.leaves_quantity, fees)
+        if needed == NONE or order.held != needed:
+            raise broken_by(order, "it holds what it needs")
+        asset = settlement.asset_of(order.side)
+        held[asset] = held.get(asset, 0) + order.held
+    return held
+
+
+def _add_held_by_list(held: dict[str, int], order_list: OrderList, settlement: Settlement) -> None:
+    amounts: dict[int, int] = {SELL: order_list.held_base, BUY: order_list.held_quote}
+    for side, amount in amounts.items():
+        require(amount == order_list.needed(side, {}), f"list {order_list.list_id}: it holds what it needs")
+        if amount:
+            held[settlement.asset_of(side)] = held.get(settlement.asset_of(side), 0) + amount
+
+
+def _check_contract(state: State, book: OrderBook, settlement: Settlement, contract: Contract) -> None:
+    symbol, price, holders = book.symbol, contract.settlement_price, contract.holders
+    exposures = _exposures(book, settlement)
+    net = open_interest = traders = 0
+    for name, position in contract.positions.items():
+        let_others_run()
+        exposure, quantity = exposures.pop(name, NO_EXPOSURE), position.quantity
+        account = state.registry.accounts.get(name)
+        if account is None or account.balances.get(settlement.quote_asset) is not position.balance:
+            raise broken(f"{symbol} {name}: a position knows the balance of its account")
+        if position.exposure.sums() != exposure.sums() or position.held != contract.needed(quantity, exposure):
+            raise broken(f"{symbol} {name}: a position holds what its orders need")
+        if not position.has_traded and (exposure.is_empty or quantity != 0 or position.paid != 0):
+            raise broken(f"{symbol} {name}: a position comes from trades or live orders")
+        if max(exposure.buy_leaves + quantity, exposure.sell_leaves - quantity) > MAX_INTEGER:
+            raise broken(f"{symbol} {name}: a position fits 64 bits, whatever its orders trade")
+        if quantity % book.instrument.lot_size != 0:
+            raise broken(f"{symbol} {name}: a position is a multiple of the lot")
+        net += quantity
+        open_interest += max(0, quantity)
+        traders += int(position.has_traded)
+    require(not exposures, f"{symbol}: an account with live orders has a position")
+    require(traders == len(holders), f"{symbol}: each account that has traded waits for its turn")
+    require(not holders or book.last_trade != NONE, f"{symbol}: positions come from trades")
+    require(price is not None or net == 0, f"{symbol}: the positions add up to zero")
+    require(open_interest == contract.open_interest, f"{symbol}: the open interest is the sum of the long positions")
+    require(contract.collateral == contract.owed(), f"{symbol}: the collateral is what the positions are owed")
+    last_trade: int = book.last_trade
+    require(last_trade < contract.width, f"{symbol}: the last price is below the cap")
+    if price is not None:
+        is_valid = price <= contract.width and price % book.instrument.tick_size == 0
+        require(is_valid and book.phase == ENDED, f"{symbol}: a settled contract has ended, at one of its prices")
+
+
+def _exposures(book: OrderBook, settlement: Settlement) -> dict[str, Exposure]:
+    """Those of the live orders of each account."""
+    assert settlement.contract is not None
+    width = settlement.contract.width
+    found: dict[str, Exposure] = {}
+    for order in book.live_orders():
+        let_others_run()
+        prices: list[int] = [order.price, order.stop_price]
+        if max(prices) >= width:
+            raise broken_by(order, "its prices are below the cap")
+        order_list = order.order_list
+        if order_list is not None and order is not order_list.orders[0]:
+            continue
+        entry, others = (None, [order.leg()]) if order_list is None else order_list.legs({})
+        exposure, kept = (
+            settlement.exposure(entry, others),
+            order.exposure if order_list is None else order_list.exposure,
+        )
+        if kept is None or kept.sums() != exposure.sums():
+            raise broken_by(order, "its position knows what it can cost")
+        found[order.account.name] = found.get(order.account.name, NO_EXPOSURE).plus(exposure, 1)
+    return found

@@ -1,0 +1,183 @@
+"""Schedules: what the clock does to an instrument.
+
+The next step of an instrument follows from its schedule, its status, its book and the time. It is planned anew after
+each step, and at the end of each entry that has touched the instrument. So snapshots need not have it.
+"""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from raftbook.engine.instrument.calendar import Calendar
+from raftbook.engine.state.timetable import BATCH, CALM, END, PHASE, Step
+from raftbook.engine.trading.auction import has_work, uncross
+from raftbook.engine.trading.triggers import run_due_orders
+from raftbook.engine.trading_status import change_status, named_book
+from raftbook.vocabulary.codes import AUCTION, ENDED, HALTED, NONE, SCHEDULE_CHANGED, TRADING
+from raftbook.vocabulary.commands import SetSchedule
+from raftbook.vocabulary.fields import PHASE_STATUS
+from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, SECOND_NS, Reason, TradingStatus
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.state import State
+
+assert SetSchedule._fields[1:-1] == Schedule._fields, "the command has the fields of a schedule"
+
+_NEVER: Final = MAX_INTEGER + 1
+_WEEK_NS: Final = 8 * DAY_NS
+"""Each day of the week begins within this time."""
+
+
+def set_schedule(state: State, command: SetSchedule) -> None:
+    book = named_book(state, command.symbol)
+    if book is None:
+        return
+    time: int = state.journal.time
+    schedule = Schedule._make([getattr(command, name) for name in Schedule._fields])
+    fault = fault_of_schedule(schedule)
+    if fault is None and schedule.end_time is not None and schedule.end_time <= time:
+        fault = "end_time is not later than log time; enter a later one, in nanoseconds"
+    if fault is not None:
+        state.refuse(Reason.INVALID_SCHEDULE, fault, book)
+        return
+    calendar = keep_schedule(state, book, schedule)
+    state.journal.book_event(SCHEDULE_CHANGED, book, schedule)
+    if calendar is not None:
+        if calendar.has_phases and book.phase != int(calendar.phase.status):
+            _begin_phase(state, book, int(calendar.phase.status))
+        if _calm_at(book, calendar) <= time:
+            change_status(state, book, TRADING, Reason.SCHEDULE, uncrosses=True)
+    plan(state, book)
+
+
+def keep_schedule(state: State, book: OrderBook, schedule: Schedule) -> Calendar | None:
+    book.calendar = None if schedule == NO_SCHEDULE else Calendar(schedule, state.journal.time)
+    state.timetable.is_used = True
+    return book.calendar
+
+
+def fault_of_schedule(schedule: Schedule) -> str | None:
+    phases, offsets = schedule.phases or (), schedule.offsets or ()
+    if any(former.at >= latter.at for former, latter in pairwise(phases)):
+        return "each phase must begin later than the one before; write a night session from 00:00 on"
+    if any(phase.status not in PHASE_STATUS.members for phase in phases):
+        return "the status of a phase must be auction, trading or closed"
+    if any(phase.every_s is not None and phase.status != TradingStatus.AUCTION for phase in phases):
+        return "only a phase with the status auction can have every_s"
+    if any(former.from_s >= latter.from_s for former, latter in pairwise(offsets)):
+        return "each offset must begin later than the one before"
+    if offsets and schedule.time_zone is None:
+        return "offsets need the name of their time_zone"
+    if not offsets and schedule.time_zone is not None and schedule.time_zone != "UTC":
+        return "the time_zone needs its offsets; raftbook.time_zones.with_offsets adds them"
+    return None
+
+
+def run_step(state: State, step: Step) -> None:
+    """Log time is that of the step."""
+    book = state.books[step.symbol]
+    calendar = book.calendar
+    assert calendar is not None, "only an instrument with a schedule has steps"
+    if step.kind == PHASE:
+        calendar.go_to(calendar.next_local)
+        _begin_phase(state, book, int(calendar.phase.status))
+    elif step.kind == CALM:
+        change_status(state, book, TRADING, Reason.SCHEDULE, uncrosses=True)
+    elif step.kind == END:
+        change_status(state, book, ENDED, Reason.SCHEDULE, uncrosses=book.phase == AUCTION)
+    elif has_work(book):  # Its orders may have expired since the batch was planned.
+        uncross(book, state.registry, state.journal)
+        run_due_orders(book, state.registry, state.journal)
+    plan(state, book)
+
+
+def _begin_phase(state: State, book: OrderBook, status: int) -> None:
+    if book.phase == AUCTION:
+        joins = status == AUCTION and book.volatile_since != NONE
+        change_status(state, book, status, Reason.SCHEDULE, uncrosses=not joins)
+    elif book.phase not in (HALTED, status):
+        change_status(state, book, status, Reason.SCHEDULE, uncrosses=status == TRADING)
+
+
+def plan_touched(state: State) -> None:
+    """At the end of an entry. O(instruments that it has touched)."""
+    time: int = state.journal.time
+    for book in state.journal.touched:
+        calendar = book.calendar
+        if calendar is not None:
+            if calendar.has_phases and calendar.next_time <= time:  # Phases have passed during a halt.
+                calendar.go_to(calendar.reached(time))
+            plan(state, book)
+
+
+def plan(state: State, book: OrderBook) -> None:
+    state.timetable.set_step(book.symbol, next_step(book, state.journal.time))
+
+
+def next_step(book: OrderBook, time: int) -> Step | None:
+    """It leaves out the phases during a halt, and batches that would do nothing. So they need no entry."""
+    calendar = book.calendar
+    if calendar is None or book.phase == ENDED:
+        return None
+    batch_at = _batch_at(book, calendar, time) if book.phase == AUCTION and has_work(book) else _NEVER
+    times = [_phase_at(book, calendar), batch_at, _calm_at(book, calendar), calendar.schedule.end_time or _NEVER]
+    first = min(times)
+    return None if first >= _NEVER else Step(first, book.place, _KINDS[times.index(first)], book.symbol)
+
+
+_KINDS: Final = [PHASE, BATCH, CALM, END]
+
+
+def _phase_at(book: OrderBook, calendar: Calendar) -> int:
+    return calendar.next_time if calendar.has_phases and book.phase != HALTED else _NEVER
+
+
+def _batch_at(book: OrderBook, calendar: Calendar, time: int) -> int:
+    every_s = calendar.phase.every_s
+    return _NEVER if every_s is None or book.phase != AUCTION else calendar.batch_after(time, every_s)
+
+
+def _calm_at(book: OrderBook, calendar: Calendar) -> int:
+    """When its volatility auction ends."""
+    since: int = book.volatile_since
+    duration_s = calendar.schedule.volatility_auction_s
+    return _NEVER if since == NONE or duration_s is None else since + duration_s * SECOND_NS
+
+
+def coming_steps(book: OrderBook, time: int) -> Iterator[tuple[int, TradingStatus]]:
+    """When the clock will change the status or uncross, and the status afterwards. Of batches, it has only the next."""
+    calendar = book.calendar
+    if calendar is None or book.phase == ENDED:
+        return
+    end = calendar.schedule.end_time or _NEVER
+    for at, status in _coming_changes(book, calendar, time):
+        if at > min(end, MAX_INTEGER):
+            break
+        yield at, status
+    if end != _NEVER:
+        yield end, TradingStatus.ENDED
+
+
+def _coming_changes(book: OrderBook, calendar: Calendar, time: int) -> Iterator[tuple[int, TradingStatus]]:
+    status = book.status
+    phase_at, batch_at, calm_at = _phase_at(book, calendar), _batch_at(book, calendar, time), _calm_at(book, calendar)
+    if batch_at < phase_at and batch_at <= calm_at:
+        yield batch_at, status
+    if calm_at < phase_at:
+        status = TradingStatus.TRADING
+        yield calm_at, status
+    # After the last holiday, a week without a change is followed by no other.
+    last_holiday: int = max(calendar.schedule.holidays or (0,)) * DAY_NS
+    local, changed_at = calendar.next_local, time
+    while phase_at < _NEVER and phase_at <= max(changed_at, last_holiday) + _WEEK_NS:
+        following = calendar.phase_at(local).status
+        if following != status or status == TradingStatus.AUCTION:
+            status, changed_at = following, phase_at
+            yield phase_at, status
+        local = calendar.start_after(local)
+        phase_at = calendar.moment(local)
