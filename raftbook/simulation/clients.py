@@ -15,6 +15,8 @@ from itertools import islice
 from typing import Final
 
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
+from raftbook.simulation.fix_clients import FIRST_SEED_WITH_FIX
+from raftbook.simulation.venue_workload import VenueFlow
 from raftbook.simulation.workload import OrderFlow
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.node import SimulatedNode
@@ -29,7 +31,7 @@ from raftbook.vocabulary.commands import (
     Tick,
 )
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import Number
+from raftbook.vocabulary.types import VENUE_LEVEL, Number
 
 BACKED: Final = ("COIN",)
 """Instruments with money. Clients trade in them as soon as their node has the feature level for that."""
@@ -38,6 +40,9 @@ FIRST_SEED_WITH_LISTS: Final = 301
 """The seeds of the remedies are lower (remedies.MAX_SEEDS). Other orders would change their lives."""
 LINKED_SHARE: Final = 0.3
 """Of lists and conditional orders, as soon as the client's node has the feature level for them."""
+FIRST_SEED_WITH_VENUE: Final = FIRST_SEED_WITH_FIX
+VENUE_SHARE: Final = 0.4
+"""Of commands about schedules and contracts, as soon as the client's node has the feature level for them."""
 
 ANSWER_DELAY_S: Final = (0.0001, 0.001)
 PATIENCE_S: Final = 1.5
@@ -73,6 +78,7 @@ class SimulatedClient:
         flow = partial(OrderFlow, seed, accounts=(name, f"{name}-2"), exotic_share=exotic_share, clock=clock)
         self._flow = flow(client_order_id_prefix=f"{name}-")
         self._flow_with_money = flow(client_order_id_prefix=f"{name}-money-", backed=BACKED)
+        self._venue = VenueFlow(seed + 1, (name, f"{name}-2"), f"{name}-venue-", exotic_share, clock)
         self._is_stopped = False
         self._node = self._random.choice(list(cluster.nodes.values()))
         self._open: list[_Request] = []
@@ -103,8 +109,12 @@ class SimulatedClient:
         if self._random.random() < ODD_SHARE:
             known = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
             return self._random.choice((known, CancelAll(self.name), Tick()))
-        has_lists = self._node.state.exchange.feature_level >= FIRST_LEVELS[NewList]
-        if has_lists and self._cluster.seed >= FIRST_SEED_WITH_LISTS and self._random.random() < LINKED_SHARE:
+        exchange, seed = self._node.state.exchange, self._cluster.seed
+        has_lists = exchange.feature_level >= FIRST_LEVELS[NewList] and seed >= FIRST_SEED_WITH_LISTS
+        has_venue = exchange.feature_level >= VENUE_LEVEL and seed >= FIRST_SEED_WITH_VENUE
+        if has_venue and self._random.random() < VENUE_SHARE:
+            command = self._venue.command(exchange.statuses)
+        elif has_lists and self._random.random() < LINKED_SHARE:
             command = self._flow_with_money.linked()
         else:
             command = next(self._flow_with_money if _has_money(self._node) else self._flow)

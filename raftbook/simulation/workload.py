@@ -83,7 +83,7 @@ FIRST_DEPOSIT_ORDERS: Final = 10
 
 
 @dataclass(slots=True)
-class _Market:
+class Market:
     """One symbol as the flow sees it: where its middle has drifted to, and the orders placed, oldest first.
 
     `placed` are those that may still rest. `status` is what the flow has made it: others, and volatility, may have
@@ -124,7 +124,7 @@ class OrderFlow:
         backed: Sequence[str] = (),
     ) -> None:
         self._random = Random(seed)  # noqa: S311 - repeatable numbers are wanted, not secret ones
-        self._markets = [_Market(symbol, symbol in backed) for symbol in (*symbols, *backed)]
+        self._markets = [Market(symbol, symbol in backed) for symbol in (*symbols, *backed)]
         self._market = self._markets[0]
         self._accounts = tuple(accounts)
         self._prefix = client_order_id_prefix
@@ -138,7 +138,7 @@ class OrderFlow:
         self._blocked: str | None = None
         self._has_linked = False
         self._opening = self._open() if backed else iter(())
-        self._exotic_weights: dict[Callable[[_Market], Command], int] = {
+        self._exotic_weights: dict[Callable[[Market], Command], int] = {
             self._stop: 28,
             self._iceberg: 18,
             self._expiring: 28,
@@ -206,18 +206,18 @@ class OrderFlow:
             return self._enter(market, OrderType.LIMIT, time_in_force, self._beyond(market, market.side, -4))
         return self._place(market, self._limit(market, TimeInForce.GTC))
 
-    def _limit(self, market: _Market, time_in_force: TimeInForce) -> NewOrder:
+    def _limit(self, market: Market, time_in_force: TimeInForce) -> NewOrder:
         price_ticks = self._beyond(market, market.side, self._distance_ticks())
         post_only = self._random.random() < POST_ONLY_SHARE
         return self._enter(market, OrderType.LIMIT, time_in_force, price_ticks, post_only=post_only)
 
-    def _place(self, market: _Market, order: NewOrder) -> NewOrder:
+    def _place(self, market: Market, order: NewOrder) -> NewOrder:
         market.placed.append(order)
         return order
 
     def _enter(
         self,
-        market: _Market,
+        market: Market,
         order_type: OrderType,
         time_in_force: TimeInForce,
         price_ticks: int | None,
@@ -244,11 +244,11 @@ class OrderFlow:
             return order._replace(self_trade_prevention=self._random.choice(tuple(SelfTradePrevention)))
         return order
 
-    def _cancel(self, market: _Market, position: int) -> CancelOrder:
+    def _cancel(self, market: Market, position: int) -> CancelOrder:
         placed = market.placed.pop(position)
         return CancelOrder(placed.account, None, placed.client_order_id)
 
-    def _replace(self, market: _Market) -> ReplaceOrder:
+    def _replace(self, market: Market) -> ReplaceOrder:
         """Half of the replaces take something off the quantity, half follow the middle to a new price."""
         position = self._young_position(market)
         placed = market.placed[position]
@@ -259,7 +259,7 @@ class OrderFlow:
         price = Number(self._beyond(market, placed.side, self._distance_ticks()), PRICE_DECIMALS)
         return ReplaceOrder(placed.account, None, placed.client_order_id, price, None)
 
-    def _young_position(self, market: _Market) -> int:
+    def _young_position(self, market: Market) -> int:
         age = int(self._random.expovariate(1 / MEAN_AGE_OF_CANCELED))
         return max(0, len(market.placed) - 1 - age)
 
@@ -267,7 +267,7 @@ class OrderFlow:
         """From the middle to the price, away from the other side; a few orders reach across it."""
         return int(self._random.expovariate(1 / MEAN_DISTANCE_TICKS)) - 1
 
-    def _beyond(self, market: _Market, side: Side, distance_ticks: int) -> int:
+    def _beyond(self, market: Market, side: Side, distance_ticks: int) -> int:
         """The price that is so far from the middle, on this side of it."""
         return market.middle_ticks + (distance_ticks if side is Side.SELL else -distance_ticks)
 
@@ -278,7 +278,7 @@ class OrderFlow:
 
     # The other kinds.
 
-    def _stop(self, market: _Market) -> NewOrder:
+    def _stop(self, market: Market) -> NewOrder:
         """Beyond the middle, where a price that runs away elects it; a few are elected as they arrive."""
         time_in_force = self._random.choice((TimeInForce.GTC, TimeInForce.IOC, TimeInForce.DAY, TimeInForce.GTD))
         order_type = self._random.choice((OrderType.STOP, OrderType.STOP_LIMIT))
@@ -291,16 +291,16 @@ class OrderFlow:
         rests = order_type is OrderType.STOP_LIMIT and time_in_force is not TimeInForce.IOC
         return self._place(market, self._hide(order) if rests and self._random.random() < 0.3 else order)
 
-    def _iceberg(self, market: _Market) -> NewOrder:
+    def _iceberg(self, market: Market) -> NewOrder:
         price_ticks = self._beyond(market, market.side, self._distance_ticks())
         order = self._enter(market, OrderType.LIMIT, TimeInForce.GTC, price_ticks)
         return self._place(market, self._hide(order._replace(quantity=Number(100 * self._random.randint(1, 12), 0))))
 
-    def _expiring(self, market: _Market) -> NewOrder:
+    def _expiring(self, market: Market) -> NewOrder:
         time_in_force = self._random.choice((TimeInForce.DAY, TimeInForce.GTD, TimeInForce.GTD))
         return self._place(market, self._timed(self._limit(market, time_in_force)))
 
-    def _sweep(self, market: _Market) -> NewOrder:
+    def _sweep(self, market: Market) -> NewOrder:
         """At the market, for more than the best levels hold; in an auction it waits."""
         order = self._enter(market, OrderType.MARKET, self._random.choice(tuple(TimeInForce)), None)
         if order.spend is None:
@@ -323,7 +323,7 @@ class OrderFlow:
         tips = self._random.choice((2, 2, 3, 5, 8, 20, 120))
         return order._replace(display_quantity=Number(max(1, order.quantity.mantissa // tips), 0))
 
-    def _change(self, market: _Market) -> Command:
+    def _change(self, market: Market) -> Command:
         """A replace of what only these orders have; a plain order gets something to hide."""
         if not market.placed:
             return self._expiring(market)
@@ -338,14 +338,14 @@ class OrderFlow:
         display_quantity = self._random.choice((0, 1 + quantity // 3, 1 + quantity // 10))
         return replace._replace(display_quantity=Number(display_quantity, 0))
 
-    def _change_status(self, market: _Market) -> Command:
+    def _change_status(self, market: Market) -> Command:
         """An auction, a halt, or the end of an auction that somebody else, or volatility, may have begun."""
         if market.status is not TradingStatus.TRADING or self._random.random() < 0.5:
             return self._go_on_trading(market)
         market.status = self._random.choices((TradingStatus.AUCTION, TradingStatus.HALTED), (4, 1))[0]
         return commands.SetStatus(market.symbol, market.status)
 
-    def _go_on_trading(self, market: _Market) -> Command:
+    def _go_on_trading(self, market: Market) -> Command:
         """By an uncross mostly, and now and then through `closed`."""
         if market.status in (TradingStatus.HALTED, TradingStatus.CLOSED) or self._random.random() < 0.15:
             market.status = TradingStatus.TRADING
@@ -365,7 +365,7 @@ class OrderFlow:
             return first
         if not self._has_linked:
             self._has_linked = True
-            self._markets.append(_Market(f"{self._backed[0]}-R", is_backed=True))
+            self._markets.append(Market(f"{self._backed[0]}-R", is_backed=True))
             return self._instrument(self._markets[-1].symbol)._replace(
                 base_asset=self._backed[0], quote_asset=MONEY, taker_fee=Number(1, 0), fee_asset=FeeAsset.RECEIVED
             )
@@ -380,7 +380,7 @@ class OrderFlow:
             return order._replace(side=Side.SELL, quantity=NO_QUANTITY, spend=None, proceeds=proceeds)
         return self._list(market, self._random.choice(tuple(ListType)))
 
-    def _conditional(self, market: _Market) -> NewOrder:
+    def _conditional(self, market: Market) -> NewOrder:
         """A stop that trails by a few ticks, a take-profit, or both."""
         order, share = self._stop(market), self._random.random()
         if share < 0.7:
@@ -392,7 +392,7 @@ class OrderFlow:
             stop_price=stop_price, trigger=Trigger.BELOW if market.side is Side.BUY else Trigger.ABOVE
         )
 
-    def _list(self, market: _Market, list_type: ListType) -> NewList:
+    def _list(self, market: Market, list_type: ListType) -> NewList:
         """An entry is close to the middle, so that many exits start."""
         orders: list[NewOrder] = []
         placed_before = len(market.placed)
@@ -430,7 +430,7 @@ class OrderFlow:
         quantity = self._quantity()
         return Number(quantity * START_PRICE_TICKS, PRICE_DECIMALS) if asset == MONEY else Number(quantity, 0)
 
-    def _transfer(self, _market: _Market) -> Command:
+    def _transfer(self, _market: Market) -> Command:
         """Some references are used again, mostly for something else."""
         if self._random.random() < 0.9:
             self._transfer_count += 1
@@ -443,7 +443,7 @@ class OrderFlow:
             return commands.Withdraw(account, asset, amount, reference)
         return commands.Transfer(account, asset, amount, reference, self._random.choice(self._accounts))
 
-    def _change_account(self, _market: _Market) -> Command:
+    def _change_account(self, _market: Market) -> Command:
         """Fees, credit, and what cancels all orders of an account. A blocked one is soon active again."""
         if self._blocked is not None:
             account, self._blocked = self._blocked, None

@@ -47,6 +47,7 @@ TIMES_IN_FORCE: Final = {
     TimeInForce.DAY: 2,
     TimeInForce.GTD: 3,
 }
+STATUSES: Final = tuple(status for status in TradingStatus if status is not TradingStatus.ENDED)
 LASTING: Final = (TimeInForce.GTC, TimeInForce.DAY, TimeInForce.GTD)
 
 # In units of ten to the minus decimals, whatever the instrument has: too precise, beside the tick, none, too large.
@@ -269,7 +270,7 @@ class DenseFlow:
         if kind == "auction":
             return SetStatus(symbol, TradingStatus.AUCTION, not_after)
         if kind == "status":
-            return SetStatus(symbol, self.numbers.choice(tuple(TradingStatus)), not_after)
+            return SetStatus(symbol, self.numbers.choice(STATUSES), not_after)
         if kind == "uncross":
             return Uncross(symbol, TradingStatus.TRADING, not_after)
         if kind == "cancel all":

@@ -139,6 +139,10 @@ def test_the_scripts_let_time_and_auctions_speak_without_a_submission():
         "indicative_changed",
         "account_changed",
         "session_forgotten",
+        "status_changed",
+        "trade",
+        "auction_uncrossed",
+        "position_settled",
     }
 
 

@@ -37,10 +37,10 @@ def test_whatever_happens_the_promise_holds(first):
         assert events[name] > 0, f"{name}: {events}"
 
 
-def test_it_holds_for_fix_sessions_too():
+def test_it_holds_for_fix_sessions_schedules_and_contracts_too():
     outcomes = [live(FIRST_SEED_WITH_FIX + number, steps=STEPS) for number in range(tries(4))]
     events = sum((outcome.events for outcome in outcomes), Counter())
-    for name in ("session_changed", "order_canceled: disconnected"):
+    for name in ("session_changed", "order_canceled: disconnected", "step: phase", "position_settled"):
         assert events[name] > 0, f"{name}: {events}"
 
 

@@ -4,10 +4,13 @@ It takes the same commands as `raftbook.engine.Exchange` and returns the same ev
 keeps everything in lists, which it searches from end to end. It leaves out the text of a refusal (`Rejection.detail`).
 
     naive_exchange.py    the log, and what each command does
+    naive_schedules.py   what the clock does to instruments
+    naive_calendar.py    local time and phases
     naive_terms.py       what a new or replaced order or a list says, and why it is refused
     naive_matching.py    how orders trade, which stops and exits follow, auctions
     naive_records.py     orders, books, and the events
     naive_money.py       assets, balances, fees and transfers
+    naive_contracts.py   positions, and what orders in a contract hold
     naive_members.py     API keys and nodes of the cluster
     naive_sessions.py    sessions, their numbers, names and reports
 
@@ -16,9 +19,11 @@ Each command costs O(orders known) or more, so this is for logs of some thousand
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any
 
-from raftbook.simulation.oracle.naive_matching import auction_of, change_status, run_queue, start, uncross
+from raftbook.simulation.oracle.naive_contracts import NaiveContract, width_of
+from raftbook.simulation.oracle.naive_matching import auction_of, change_status, run_queue, set_status, start, uncross
 from raftbook.simulation.oracle.naive_members import NaiveKeys, NaiveNodes
 from raftbook.simulation.oracle.naive_money import FundedRecords, NaiveMoney
 from raftbook.simulation.oracle.naive_records import (
@@ -28,11 +33,15 @@ from raftbook.simulation.oracle.naive_records import (
     RefusedError,
     content_of,
     refuse_unless,
+    value_of,
 )
+from raftbook.simulation.oracle.naive_schedules import Step, next_step, set_schedule, take_step
 from raftbook.simulation.oracle.naive_sessions import NaiveSessions
 from raftbook.simulation.oracle.naive_terms import (
     SIZES,
+    from_floor,
     judge_instrument,
+    judge_limits,
     judge_list,
     judge_new_order,
     judge_replaced_order,
@@ -42,12 +51,14 @@ from raftbook.vocabulary.commands import Command, Entry, LoggedCommand, NewList,
 from raftbook.vocabulary.events import (
     AccountEvent,
     AuctionEvent,
+    BookCleared,
     Event,
     LevelEvent,
     MassCanceled,
     OrderState,
     Rejection,
     SessionRejection,
+    SettlementEvent,
     Ticked,
 )
 from raftbook.vocabulary.execution import Execution
@@ -58,6 +69,7 @@ from raftbook.vocabulary.types import (
     NO_ORIGIN,
     AccountStatus,
     EventKind,
+    Number,
     OrderStatus,
     Reason,
     TradingStatus,
@@ -73,6 +85,7 @@ class NaiveExchange(FundedRecords):
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
         self.sessions = NaiveSessions(self)
+        self.steps_taken: Counter[Step] = Counter()
         self._executed: set[tuple[str, int]] = set()  # Every (origin, sequence) there was.
         self._refusals: list[tuple[NewOrder | NewList, Reason, int]] = []
         """Refused orders, why, and until when they are remembered; the oldest first."""
@@ -82,11 +95,10 @@ class NaiveExchange(FundedRecords):
     def apply(self, log_index: int, entry: Entry) -> list[Execution]:
         """Execute what is the next of its origin; pass over what was executed before, or leaves a gap.
 
-        Expired orders go before, the indications of auctions follow.
+        Steps and expired orders go before. Payouts and the indications of auctions follow.
         """
         self.log_index, self.event_count = log_index, 0
-        self.time = max(self.time, entry.timestamp)
-        self._expire()
+        self._go_to(max(self.time, entry.timestamp))
         executions = self._of_the_entry()
         for run in entry.runs:
             for sequence, command in enumerate(run.commands, run.first_sequence):
@@ -94,6 +106,7 @@ class NaiveExchange(FundedRecords):
                 if is_next and (run.origin, sequence) not in self._executed:
                     self._executed.add((run.origin, sequence))
                     executions.append(self._execute(run.origin, sequence, command))
+        self.money.pay_holders()
         self._indicate()
         return executions + self._of_the_entry()
 
@@ -108,21 +121,34 @@ class NaiveExchange(FundedRecords):
 
     @property
     def next_expiry(self) -> int | None:
-        """When next a live order expires, the orders of an account are canceled, or a session is forgotten."""
+        """When the exchange next has something to do without a command."""
         times = [order.expire_time for order in self.live()]
         times += [account.cancel_at for account in self.accounts.values()]
         times += self.sessions.forget_times().values()
+        times += [] if (step := next_step(self)) is None else [step[0]]
+        times += [self.time] if self.money.unpaid() else []
         return min((time for time in times if time is not None), default=None)
 
-    def _expire(self) -> None:
+    def _go_to(self, time: int) -> None:
+        while (due := next_step(self)) is not None and due[0] <= time:
+            self.time, step, book = due
+            self._expire(self.time - 1)
+            take_step(self, book, step)
+            self.steps_taken[step] += 1
+        self.time = time
+        for book in self.books.values():
+            book.stepped_until = time
+        self._expire(time)
+        self.sessions.forget_idle()
+
+    def _expire(self, until: int) -> None:
         for order in sorted(self.live(), key=lambda order: (order.expire_time or 0, order.order_id)):
-            if order.expire_time is not None and order.expire_time <= self.time:
+            if order.expire_time is not None and order.expire_time <= until:
                 self.cancel(order, Reason.EXPIRED, status=OrderStatus.EXPIRED)
         for account in sorted(self.accounts.values(), key=lambda account: (account.cancel_at or 0, account.account)):
-            if account.cancel_at is not None and account.cancel_at <= self.time:
+            if account.cancel_at is not None and account.cancel_at <= until:
                 self._cancel_account(account.account, Reason.CANCEL_AFTER)
                 self._change_account(account.account, cancel_at=None)
-        self.sessions.forget_idle()
 
     def _indicate(self) -> None:
         for symbol, book in self.books.items():
@@ -182,6 +208,11 @@ class NaiveExchange(FundedRecords):
         fields_known = commands.field_counts(type(command), self.feature_level)[-1]
         if any(field is not None for field in command[fields_known:]):
             return commands.Malformed("wrong number of fields for this command type")
+        if self.feature_level < 4 and isinstance(command, commands.SetStatus | commands.Uncross):
+            if command.status is TradingStatus.ENDED:
+                return commands.Malformed("status is none of the numbers that version 1 knows")
+            if command.status is TradingStatus.AUCTION and isinstance(command, commands.Uncross):
+                return commands.Malformed("status behind an uncross must be trading or closed")
         return command
 
     def _carry_out(self, command: Command) -> NaiveOrder | list[NaiveOrder] | None:
@@ -202,13 +233,6 @@ class NaiveExchange(FundedRecords):
                 return self._replace_order(command)
             case commands.CancelAll():
                 self._cancel_all(command)
-            case commands.AddInstrument():
-                self._add_instrument(command)
-            case commands.SetStatus():
-                self._set_status(command)
-            case commands.Uncross():
-                refuse_unless(self._book(command.symbol).status is TradingStatus.AUCTION, Reason.NOT_IN_AUCTION)
-                self._set_status(command)
             case commands.Tick():
                 self.tell(Ticked, EventKind.TICKED)
             case commands.CreateKey():
@@ -230,7 +254,7 @@ class NaiveExchange(FundedRecords):
                     self._refuse_late(command)
                     self.money.transfer(command)
             case commands.SetFees():
-                self.money.set_fees(self._book(command.symbol), command)
+                self.money.set_fees(self._running(command.symbol), command)
             case commands.SetCredit():
                 self.money.set_credit(command)
             case commands.SetAccountStatus():
@@ -242,7 +266,29 @@ class NaiveExchange(FundedRecords):
                 self._change_account(command.account, cancel_at=cancel_at if command.timeout_s else None)
             case commands.Malformed():
                 raise RefusedError(Reason.MALFORMED)
+            case _:
+                self._change_instrument(command)
         return None
+
+    def _change_instrument(self, command: Command) -> None:
+        match command:
+            case commands.AddInstrument():
+                self._add_instrument(command)
+            case commands.SetStatus():
+                set_status(self, self._running(command.symbol), command.status)
+            case commands.Uncross():
+                self._uncross(self._running(command.symbol), command.status)
+            case commands.SetSchedule():
+                set_schedule(self, self._running(command.symbol), command)
+            case commands.Settle():
+                self._settle(self._book(command.symbol), command.price)
+            case commands.SetLimits():
+                book = self._running(command.symbol)
+                book.instrument = judge_limits(book.instrument, command)
+                self.tell_instrument(EventKind.LIMITS_CHANGED, book)
+            case commands.ClearBook():
+                count = self.cancel_orders_of(self._running(command.symbol), Reason.BOOK_CLEARED)
+                self.tell_of(command.symbol, BookCleared, EventKind.BOOK_CLEARED, count)
 
     def _reject(self, command: Command, refused: RefusedError) -> NaiveOrder | list[NaiveOrder] | None:
         """Returns the order that the refused command names."""
@@ -354,7 +400,7 @@ class NaiveExchange(FundedRecords):
 
     def _cancel_order(self, command: commands.CancelOrder) -> NaiveOrder:
         order = self._live_order(command)
-        refuse_unless(self.book_of(order).status is not TradingStatus.CLOSED, Reason.INSTRUMENT_CLOSED)
+        refuse_unless(self.book_of(order).takes_cancels, Reason.INSTRUMENT_CLOSED)
         self.cancel(order, Reason.REQUESTED)
         return order
 
@@ -395,11 +441,11 @@ class NaiveExchange(FundedRecords):
     def _cancel_all(self, command: commands.CancelAll) -> None:
         account, symbol, side, _ = command
         if symbol is not None:
-            refuse_unless(self._book(symbol).status is not TradingStatus.CLOSED, Reason.INSTRUMENT_CLOSED)
+            refuse_unless(self._running(symbol).takes_cancels, Reason.INSTRUMENT_CLOSED)
         live_count = len(self.live(account))
         for order in self.live(account):
             is_named = symbol in (None, order.command.symbol) and side in (None, order.command.side)
-            if is_named and self.book_of(order).status is not TradingStatus.CLOSED:
+            if is_named and self.book_of(order).takes_cancels:
                 self.cancel(order, Reason.MASS_CANCEL)
         canceled_count = live_count - len(self.live(account))
         self.tell(MassCanceled, EventKind.MASS_CANCELED, account, symbol, side, canceled_count)
@@ -408,12 +454,15 @@ class NaiveExchange(FundedRecords):
         book = self.books.get(command.symbol)
         if book is not None:
             gives_assets = command.base_asset is not None or command.quote_asset is not None
-            has_none = book.instrument.base_asset is None
+            has_none = book.instrument.quote_asset is None
             is_still = book.status is TradingStatus.CLOSED and book not in map(self.book_of, self.live())
             refuse_unless(gives_assets and has_none and is_still, Reason.INSTRUMENT_EXISTS)
         instrument = judge_instrument(command, self.money.assets)
         if book is None:
-            book = self.books[command.symbol] = NaiveBook(instrument)
+            book = self.books[command.symbol] = NaiveBook(instrument, stepped_until=self.time)
+            if instrument.is_contract:
+                decimals = self.money.assets[instrument.quote_asset or ""]
+                self.money.contracts[command.symbol] = NaiveContract(instrument, decimals)
         else:
             without_money = instrument._replace(
                 base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None
@@ -422,11 +471,28 @@ class NaiveExchange(FundedRecords):
             book.instrument = instrument
         self.tell_instrument(EventKind.INSTRUMENT_ADDED, book)
 
-    def _set_status(self, command: commands.SetStatus | commands.Uncross) -> None:
-        book = self._book(command.symbol)
-        if command.status is TradingStatus.TRADING or isinstance(command, commands.Uncross):
-            uncross(self, book)
-        change_status(self, book, command.status)
+    def _uncross(self, book: NaiveBook, status: TradingStatus) -> None:
+        refuse_unless(book.status is TradingStatus.AUCTION, Reason.NOT_IN_AUCTION)
+        uncross(self, book)
+        change_status(self, book, status)
+
+    def _settle(self, book: NaiveBook, result: Number) -> None:
+        instrument, symbol = book.instrument, book.instrument.symbol
+        refuse_unless(instrument.is_contract, Reason.INVALID_INSTRUMENT)
+        contract = self.money.contracts[symbol]
+        if contract.settled_at is not None:
+            first = Number(instrument.floor + contract.settled_at, instrument.price_decimals)
+            refuse_unless(value_of(result) == value_of(first), Reason.ALREADY_SETTLED)
+            self.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, contract.settled_at, duplicate=True)
+            return
+        refuse_unless(book.status not in (TradingStatus.TRADING, TradingStatus.AUCTION), Reason.INSTRUMENT_OPEN)
+        price = from_floor(instrument, result)
+        refuse_unless(0 <= price <= width_of(instrument), Reason.PRICE_OUTSIDE_RANGE)
+        if book.status is not TradingStatus.ENDED:
+            set_status(self, book, TradingStatus.ENDED)
+        contract.settled_at = price
+        self.money.settled.append(contract)
+        self.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, price)
 
     def _raise_level(self, command: commands.RaiseLevel) -> None:
         if self.feature_level == 1 < command.level:
@@ -458,6 +524,10 @@ class NaiveExchange(FundedRecords):
 
     def _book(self, symbol: str) -> NaiveBook:
         refuse_unless(symbol in self.books, Reason.UNKNOWN_SYMBOL)
+        return self.books[symbol]
+
+    def _running(self, symbol: str) -> NaiveBook:
+        refuse_unless(self._book(symbol).status is not TradingStatus.ENDED, Reason.INSTRUMENT_ENDED)
         return self.books[symbol]
 
     def _live_order(self, command: commands.CancelOrder | commands.ReplaceOrder) -> NaiveOrder:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter
 
+from raftbook.simulation.oracle.naive_contracts import width_of
 from raftbook.simulation.oracle.naive_records import LARGEST, STOPS, NaiveBook, NaiveOrder, NaiveRecords
 from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Indication
 from raftbook.vocabulary.types import (
@@ -228,10 +229,19 @@ def _triggered(records: NaiveRecords, book: NaiveBook) -> list[NaiveOrder]:
 # Auctions.
 
 
+def set_status(records: NaiveRecords, book: NaiveBook, status: TradingStatus, reason: Reason | None = None) -> None:
+    if status is TradingStatus.TRADING:
+        uncross(records, book)
+    if status is TradingStatus.ENDED:
+        records.cancel_orders_of(book, Reason.INSTRUMENT_ENDED)
+    change_status(records, book, status, reason)
+
+
 def change_status(records: NaiveRecords, book: NaiveBook, status: TradingStatus, reason: Reason | None = None) -> None:
     if status is not book.status:
         book.told = NO_INDICATION
     book.status = status
+    book.volatile_since = records.time if reason is Reason.VOLATILITY and records.feature_level >= 4 else None
     records.tell_instrument(EventKind.STATUS_CHANGED, book, reason)
 
 
@@ -245,6 +255,8 @@ def auction_of(book: NaiveBook) -> Indication:
     """
     orders, tick = book.resting, book.instrument.tick_size
     lowest, highest = tick, LARGEST - LARGEST % tick
+    if book.instrument.is_contract:
+        highest = width_of(book.instrument) - tick
     limits = [order.price for order in orders if order.price is not None]
     prices = {lowest, highest, book.last_price or lowest}
     prices |= {price for limit in limits for price in (limit - tick, limit, limit + tick)}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from raftbook.simulation.oracle.naive_contracts import WHOLE_FEE, NaiveContract, highest_fee
 from raftbook.simulation.oracle.naive_records import (
     LARGEST,
     NaiveBook,
@@ -16,13 +17,11 @@ from raftbook.simulation.oracle.naive_records import (
     refuse_unless,
 )
 from raftbook.vocabulary.commands import AddAsset, Deposit, SetCredit, SetFees, Transfer, Withdraw
-from raftbook.vocabulary.events import AccountEvent, AssetEvent, FeesEvent, TransferEvent
-from raftbook.vocabulary.records import AssetRecord, BalanceRecord
+from raftbook.vocabulary.events import AccountEvent, AssetEvent, FeesEvent, PositionEvent, TransferEvent
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord, PositionRecord
 from raftbook.vocabulary.types import EventKind, FeeAsset, Number, Reason, TransferType
 
 NS_PER_30_DAYS: Final = 30 * 24 * 60 * 60 * 10**9
-WHOLE_FEE: Final = 1_000_000
-"""A fee of a hundred percent."""
 
 _TYPES: Final = {Deposit: TransferType.DEPOSIT, Withdraw: TransferType.WITHDRAW, Transfer: TransferType.TRANSFER}
 _Answered = tuple[Deposit | Withdraw | Transfer, int, Reason | None]
@@ -47,6 +46,8 @@ class NaiveMoney:
         self._came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
         self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (maker, taker), by symbol and account.
         self._transfers: list[_Answered] = []  # The oldest first.
+        self.contracts: dict[str, NaiveContract] = {}
+        self.settled: list[NaiveContract] = []  # As they were settled.
 
     # What an account has.
 
@@ -66,6 +67,14 @@ class NaiveMoney:
                 amounts = (balance, self._held(*key), limit, self._free(*key))
                 told.append(BalanceRecord(*key, *(Number(amount, self.assets[key[1]]) for amount in amounts)))
         return told
+
+    def told_positions(self) -> list[PositionRecord]:
+        """By account, then by symbol."""
+        return sorted(
+            contract.told_position(account, self._records.books[symbol].last_price)
+            for symbol, contract in self.contracts.items()
+            for account in contract.positions
+        )
 
     # What orders hold, and what trades cost.
 
@@ -97,16 +106,16 @@ class NaiveMoney:
         if order.price is None:
             return order.costs
         cost = self.cost(book, order.price, order.leaves_quantity)
-        return cost if book.instrument.fee_asset else cost + _highest_fee(order, cost)
+        return cost if book.instrument.fee_asset else cost + highest_fee(order, cost)
 
     def sure_to_bring(self, entry: NaiveOrder) -> int:
         """Of the base asset if it buys, else of the quote asset."""
         book = self._records.book_of(entry)
         if entry.buys:
             amount = self._in_base(book, entry.leaves_quantity)
-            return amount - _highest_fee(entry, amount) if book.instrument.fee_asset else amount
+            return amount - highest_fee(entry, amount) if book.instrument.fee_asset else amount
         amount = self.cost(book, entry.price or 0, entry.leaves_quantity)
-        return amount - _highest_fee(entry, amount)
+        return amount - highest_fee(entry, amount)
 
     def quantity_brought(self, entry: NaiveOrder) -> int:
         """The whole lots that a buy is sure to bring."""
@@ -115,11 +124,14 @@ class NaiveMoney:
         return self.sure_to_bring(entry) // self._in_base(book, lot) * lot
 
     def _holds(self, orders: list[NaiveOrder]) -> Counter[str | None]:
-        """What these live orders hold, by asset. They have all live orders of their lists."""
+        """What these live orders of one account hold, by asset. They are all that it has."""
         held: Counter[str | None] = Counter()
+        for symbol, contract in self.contracts.items():
+            if here := [order for order in orders if order.command.symbol == symbol]:
+                held[contract.instrument.quote_asset] += contract.hold(here[0].command.account, here)
         groups: dict[int, list[NaiveOrder]] = {}
         for order in orders:
-            if order.fees is not None:
+            if order.fees is not None and order.command.symbol not in self.contracts:
                 groups.setdefault(order.list_id or order.order_id, []).append(order)
         for group in groups.values():
             instrument = self._records.book_of(group[0]).instrument
@@ -138,7 +150,11 @@ class NaiveMoney:
             return
         account, ids = orders[0].command.account, [order.order_id for order in orders]
         kept = [order for order in self._records.live(account) if order.order_id not in ids]
-        refuse_unless(all(self._needs(order) <= LARGEST for order in orders), Reason.INSUFFICIENT_FUNDS)
+        if (symbol := orders[0].command.symbol) in self.contracts:
+            here = [order for order in kept + orders if order.command.symbol == symbol]
+            refuse_unless(self.contracts[symbol].position_fits(account, here), Reason.OUT_OF_RANGE)
+        else:
+            refuse_unless(all(self._needs(order) <= LARGEST for order in orders), Reason.INSUFFICIENT_FUNDS)
         for asset, amount in self._holds(kept + orders).items():
             key = (account, asset or "")
             refuse_unless(amount <= self._balances[key] + self._credit_limits[key], Reason.INSUFFICIENT_FUNDS)
@@ -148,14 +164,19 @@ class NaiveMoney:
         book = self._records.book_of(taker)
         instrument = book.instrument
         base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
-        if base is None or quote is None or fee_account is None or maker.fees is None or taker.fees is None:
+        if quote is None or fee_account is None:
             return ()
+        if base is None:
+            contract = self.contracts[instrument.symbol]
+            stake = contract.smaller_stake(price, quantity)
+            paid = dict(zip((maker, taker), _fees(maker, stake, taker, stake), strict=True))
+            for order in (maker, taker) if maker.buys else (taker, maker):
+                self._balances[order.command.account, quote] -= contract.trade(order, price, quantity, paid[order])
+                self._balances[fee_account, quote] += paid[order]
+            return tuple(Number(fee, contract.decimals) for fee in paid.values())
         amounts = {quote: self.cost(book, price, quantity), base: self._in_base(book, quantity)}
         of_maker, of_taker = (base if order.buys and instrument.fee_asset else quote for order in (maker, taker))
-        taker_fee = amounts[of_taker] * taker.fees[1] // WHOLE_FEE
-        maker_fee = amounts[of_maker] * abs(maker.fees[0]) // WHOLE_FEE
-        if maker.fees[0] < 0:
-            maker_fee = -min(maker_fee, taker_fee)
+        maker_fee, taker_fee = _fees(maker, amounts[of_maker], taker, amounts[of_taker])
         for order, fee, asset in ((maker, maker_fee, of_maker), (taker, taker_fee, of_taker)):
             direction = 1 if order.buys else -1
             self._balances[order.command.account, base] += direction * amounts[base]
@@ -164,6 +185,20 @@ class NaiveMoney:
             self._balances[fee_account, asset] += fee
         fees = Number(maker_fee, self.assets[of_maker]), Number(taker_fee, self.assets[of_taker])
         return (*fees, of_maker, of_taker) if instrument.fee_asset else fees
+
+    def unpaid(self) -> list[tuple[NaiveContract, str]]:
+        """The accounts of settled contracts, in their turn."""
+        return [(contract, account) for contract in self.settled for account in contract.positions]
+
+    def pay_holders(self) -> None:
+        for contract, account in self.unpaid()[:1_000]:
+            instrument, told = contract.instrument, contract.told_position(account, None)
+            del contract.positions[account]
+            asset = instrument.quote_asset or ""
+            self._balances[account, asset] += told.value.mantissa
+            price = Number(instrument.floor + (contract.settled_at or 0), instrument.price_decimals)
+            terms = (instrument.symbol, account, price, told.quantity, asset, told.value, told.profit)
+            self._records.tell(PositionEvent, EventKind.POSITION_SETTLED, *terms)
 
     # Commands.
 
@@ -279,7 +314,7 @@ class NaiveMoney:
 
     def set_fees(self, book: NaiveBook, command: SetFees) -> None:
         instrument, account = book.instrument, command.account
-        refuse_unless(instrument.base_asset is not None, Reason.INVALID_INSTRUMENT)
+        refuse_unless(instrument.quote_asset is not None, Reason.INVALID_INSTRUMENT)
         fees = judge_fees(instrument.fee_asset, command.maker_fee, command.taker_fee)
         if account is None:
             book.instrument = instrument._replace(maker_fee=fees[0], taker_fee=fees[1])
@@ -291,8 +326,13 @@ class NaiveMoney:
         self._records.tell_of(instrument.symbol, FeesEvent, EventKind.FEES_CHANGED, *told, account)
 
 
-def _highest_fee(order: NaiveOrder, amount: int) -> int:
-    return amount * max(0, *order.fees or (0,)) // WHOLE_FEE
+def _fees(maker: NaiveOrder, of_maker: int, taker: NaiveOrder, of_taker: int) -> tuple[int, int]:
+    """What maker and taker pay on these amounts."""
+    assert maker.fees is not None
+    assert taker.fees is not None
+    taker_fee = of_taker * taker.fees[1] // WHOLE_FEE
+    maker_fee = of_maker * abs(maker.fees[0]) // WHOLE_FEE
+    return -min(maker_fee, taker_fee) if maker.fees[0] < 0 else maker_fee, taker_fee
 
 
 def judge_fees(fee_asset: FeeAsset | None, *fees: Number | None) -> tuple[int, int]:

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from raftbook.vocabulary.commands import FROZEN_FIELDS, NewList, NewOrder
 from raftbook.vocabulary.events import NO_INDICATION, Event, Indication, InstrumentEvent, OrderEvent, OrderState, Trade
-from raftbook.vocabulary.records import AccountRecord, Instrument
+from raftbook.vocabulary.records import NO_SCHEDULE, AccountRecord, Instrument, Schedule
 from raftbook.vocabulary.types import (
     LIVE_STATUSES,
     EventKind,
@@ -211,6 +211,7 @@ class NaiveBook:
 
     `filled_entries` are the entries of lists whose exits have not joined the queue yet, in the order of their filling.
     `sequence` is the symbol's last event's, `told` what was told last in the auction that is under way.
+    `phase` is the local second at which the current phase began. No batch is left up to the log time `stepped_until`.
     """
 
     instrument: Instrument
@@ -221,6 +222,14 @@ class NaiveBook:
     resting: list[NaiveOrder] = field(default_factory=list)
     untriggered: list[NaiveOrder] = field(default_factory=list)
     filled_entries: list[NaiveOrder] = field(default_factory=list)
+    schedule: Schedule = NO_SCHEDULE
+    phase: int = 0
+    stepped_until: int = 0
+    volatile_since: int | None = None
+
+    @property
+    def takes_cancels(self) -> bool:
+        return self.status is not TradingStatus.CLOSED or self.schedule.phases is not None
 
     def remove(self, order: NaiveOrder) -> None:
         for place in (self.resting, self.untriggered):
@@ -347,6 +356,13 @@ class NaiveRecords(ABC):
         """The order ends, unless it has, and the others of its list with it."""
         if order.is_live:
             self.end([order, *self.others(order)], reason, prevented_by, status)
+
+    def cancel_orders_of(self, book: NaiveBook, reason: Reason) -> int:
+        """Returns their number."""
+        orders = [order for order in self.live() if self.book_of(order) is book]
+        for order in orders:
+            self.cancel(order, reason)
+        return len(orders)
 
     def end(
         self,

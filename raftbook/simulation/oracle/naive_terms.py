@@ -6,8 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from raftbook.simulation.oracle.naive_calendar import end_of_day
+from raftbook.simulation.oracle.naive_contracts import WHOLE_FEE, width_of
 from raftbook.simulation.oracle.naive_matching import is_inside, within_reach
-from raftbook.simulation.oracle.naive_money import WHOLE_FEE, FundedRecords, judge_fees
+from raftbook.simulation.oracle.naive_money import FundedRecords, judge_fees
 from raftbook.simulation.oracle.naive_records import (
     LARGEST,
     LASTING,
@@ -19,7 +21,7 @@ from raftbook.simulation.oracle.naive_records import (
     refuse_unless,
     value_of,
 )
-from raftbook.vocabulary.commands import NO_QUANTITY, AddInstrument, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import NO_QUANTITY, AddInstrument, NewList, NewOrder, ReplaceOrder, SetLimits
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
     FeeAsset,
@@ -38,7 +40,6 @@ from raftbook.vocabulary.types import (
 
 MOST_TIPS: Final = 100
 SIZES: Final = {ListType.OCO: 2, ListType.OTO: 2, ListType.OTOCO: 3}
-NS_PER_DAY: Final = 24 * 60 * 60 * 10**9
 
 
 def judge_new_order(
@@ -62,7 +63,7 @@ def judge_new_order(
         may_wait = command.time_in_force is not TimeInForce.FOK and not command.post_only and not costs_what_it_finds
         sells_for_amount = is_backed_market and command.proceeds is not None
         refuse_unless(may_wait and command.peg is None and not sells_for_amount, Reason.INSTRUMENT_IN_AUCTION)
-    _refuse_bad_shape(command, is_exit=is_exit)
+    _refuse_bad_shape(book.instrument, command, is_exit=is_exit)
     if costs_what_it_finds and is_stop:
         has_start = command.stop_price is not None or book.last_price is not None
         refuse_unless(records.feature_level >= 4 and has_start, Reason.INVALID_ORDER)
@@ -70,7 +71,7 @@ def judge_new_order(
     refuse_unless(command.proceeds is None or (is_backed_market and command.side is Side.SELL), Reason.INVALID_ORDER)
     expire_time = command.expire_time
     if command.time_in_force is TimeInForce.DAY:
-        expire_time = min((records.time // NS_PER_DAY + 1) * NS_PER_DAY, LARGEST)
+        expire_time = end_of_day(book.schedule, records.time)
     refuse_unless(expire_time is None or expire_time > records.time, Reason.EXPIRED)
     order = NaiveOrder(
         records.order_count + 1 + len(earlier or ()),
@@ -109,7 +110,7 @@ def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: Rep
     """
     book = records.book_of(order)
     _refuse_unless_open(book)
-    _refuse_bad_changes(order, command)
+    _refuse_bad_changes(book.instrument, order, command)
     refuse_unless(command.expire_time is None or command.expire_time > records.time, Reason.EXPIRED)
     wanted = replace(order, tip=None, fees=records.money.fees_of(book, command.account))
     _set_terms(wanted, command, book.instrument)
@@ -163,12 +164,17 @@ def judge_list(records: FundedRecords, book: NaiveBook, command: NewList) -> lis
 def _refuse_unless_open(book: NaiveBook) -> None:
     refuse_unless(book.status is not TradingStatus.HALTED, Reason.INSTRUMENT_HALTED)
     refuse_unless(book.status is not TradingStatus.CLOSED, Reason.INSTRUMENT_CLOSED)
+    refuse_unless(book.status is not TradingStatus.ENDED, Reason.INSTRUMENT_ENDED)
 
 
 # What goes together.
 
 
-def _refuse_bad_shape(command: NewOrder, *, is_exit: bool) -> None:
+def _may_be_price(instrument: Instrument, number: Number | None) -> bool:
+    return number is None or number.mantissa > 0 or instrument.is_contract
+
+
+def _refuse_bad_shape(instrument: Instrument, command: NewOrder, *, is_exit: bool) -> None:
     amount = (
         None if is_exit and command.quantity == NO_QUANTITY else command.spend or command.proceeds or command.quantity
     )
@@ -176,7 +182,8 @@ def _refuse_bad_shape(command: NewOrder, *, is_exit: bool) -> None:
     has_price, is_stop = command.order_type in WITH_PRICE, command.order_type in STOPS
     lasts = command.time_in_force in LASTING
     for holds in (
-        *(number is None or number.mantissa > 0 for number in (command.price, amount, command.stop_price)),
+        amount is None or amount.mantissa > 0,
+        _may_be_price(instrument, command.price) and _may_be_price(instrument, command.stop_price),
         (command.price is not None) == has_price or command.peg is not None,
         command.peg is None or command.order_type is OrderType.LIMIT,
         command.peg_offset is None or command.peg is not None,
@@ -192,15 +199,15 @@ def _refuse_bad_shape(command: NewOrder, *, is_exit: bool) -> None:
         refuse_unless(holds, Reason.INVALID_ORDER)
 
 
-def _refuse_bad_changes(order: NaiveOrder, command: ReplaceOrder) -> None:
+def _refuse_bad_changes(instrument: Instrument, order: NaiveOrder, command: ReplaceOrder) -> None:
     price, quantity, stop_price = command.price, command.quantity, command.stop_price
     display_quantity, expire_time = command.display_quantity, command.expire_time
     for holds in (
         (price, quantity, stop_price, display_quantity, expire_time) != (None, None, None, None, None),
-        price is None or (price.mantissa > 0 and order.command.order_type in WITH_PRICE),
+        _may_be_price(instrument, price) and _may_be_price(instrument, stop_price),
+        price is None or order.command.order_type in WITH_PRICE,
         quantity is None or quantity.mantissa >= 0,
-        stop_price is None
-        or (stop_price.mantissa > 0 and order.stop_price is not None and order.status is not OrderStatus.OPEN),
+        stop_price is None or (order.stop_price is not None and order.status is not OrderStatus.OPEN),
         display_quantity is None or (display_quantity.mantissa >= 0 and order.may_rest),
         expire_time is None or order.command.time_in_force is TimeInForce.GTD,
     ):
@@ -231,9 +238,15 @@ def _pegged_price(book: NaiveBook, command: NewOrder) -> int:
     return prices[command.peg_offset or 0]
 
 
-def _price(instrument: Instrument, number: Number) -> int:
+def from_floor(instrument: Instrument, number: Number) -> int:
     price = in_units(number, instrument.price_decimals, Reason.PRICE_TOO_PRECISE)
     refuse_unless(price % instrument.tick_size == 0, Reason.PRICE_NOT_ON_TICK)
+    return price - instrument.floor
+
+
+def _price(instrument: Instrument, number: Number) -> int:
+    price = from_floor(instrument, number)
+    refuse_unless(not instrument.is_contract or 0 < price < width_of(instrument), Reason.PRICE_OUTSIDE_RANGE)
     refuse_unless(price <= LARGEST, Reason.OUT_OF_RANGE)
     return price
 
@@ -320,6 +333,25 @@ def judge_instrument(command: AddInstrument, assets: Mapping[str, int]) -> Instr
     """The instrument that the command adds, or RefusedError."""
     of_price, of_quantity = command.price_decimals, command.quantity_decimals
     refuse_unless(0 <= of_price <= 18 and 0 <= of_quantity <= 18, Reason.INVALID_INSTRUMENT)
+    mode = command.self_trade_prevention or SelfTradePrevention.NONE
+    instrument = Instrument(command.symbol, of_price, of_quantity, 0, 0, title=command.title)
+    instrument = _with_sizes(instrument._replace(self_trade_prevention=mode), command)
+    if (command.floor_price, command.cap_price) != (None, None):
+        instrument = _as_contract(instrument, command)
+    return _with_assets(instrument, command, assets)
+
+
+def judge_limits(instrument: Instrument, command: SetLimits) -> Instrument:
+    """The instrument with its new limits, or RefusedError."""
+    named = {name: value_of(getattr(command, name)) for name in SetLimits._fields[1:-1]}
+    refuse_unless(any(value is not None for value in named.values()), Reason.INVALID_INSTRUMENT)
+    removed: dict[str, Any] = {name: None for name, value in named.items() if value == 0}
+    return _with_sizes(instrument._replace(**removed), command._replace(**removed))
+
+
+def _with_sizes(instrument: Instrument, command: AddInstrument | SetLimits) -> Instrument:
+    """With the tick, the lot and the limits that the command names."""
+    of_price, of_quantity = instrument.price_decimals, instrument.quantity_decimals
     numbers: dict[str, Any] = {}
     for decimals, largest, *names in (
         (of_price, LARGEST, "tick_size"),
@@ -329,32 +361,45 @@ def judge_instrument(command: AddInstrument, assets: Mapping[str, int]) -> Instr
         (0, LARGEST, "max_open_orders"),
     ):
         for name in names:
-            number = getattr(command, name)
+            number = getattr(command, name, None)
             if number is not None:
                 number = in_units(number, decimals, Reason.INVALID_INSTRUMENT) if isinstance(number, Number) else number
                 refuse_unless(0 < number <= largest, Reason.INVALID_INSTRUMENT)
-            numbers[name] = number
-    mode = command.self_trade_prevention or SelfTradePrevention.NONE
-    instrument = Instrument(command.symbol, of_price, of_quantity, **numbers, self_trade_prevention=mode)
+                numbers[name] = number
+    instrument = instrument._replace(**numbers)
     for least, most in (
         (instrument.min_quantity, instrument.max_quantity),
         (instrument.min_notional, instrument.max_notional),
     ):
         refuse_unless(least is None or most is None or least <= most, Reason.INVALID_INSTRUMENT)
-    return _with_assets(instrument, command, assets)
+    return instrument
+
+
+def _as_contract(instrument: Instrument, command: AddInstrument) -> Instrument:
+    bounds, tick = [one for one in (command.floor_price, command.cap_price) if one is not None], instrument.tick_size
+    refuse_unless(len(bounds) == 2 and command.quote_asset is not None, Reason.INVALID_INSTRUMENT)
+    floor, cap = (in_units(bound, instrument.price_decimals, Reason.INVALID_INSTRUMENT) for bound in bounds)
+    for holds in (
+        (command.base_asset, command.fee_asset) == (None, None),
+        floor % tick == cap % tick == 0 and cap - floor >= 2 * tick,
+        max(abs(floor), abs(cap), cap - floor) <= LARGEST,
+    ):
+        refuse_unless(holds, Reason.INVALID_INSTRUMENT)
+    return instrument._replace(floor_price=floor, cap_price=cap)
 
 
 def _with_assets(instrument: Instrument, command: AddInstrument, assets: Mapping[str, int]) -> Instrument:
     base, quote = command.base_asset, command.quote_asset
     of_money = (command.maker_fee, command.taker_fee, command.fee_account, command.fee_asset)
-    if base is None or quote is None:
+    if quote is None or (base is None and not instrument.is_contract):
         refuse_unless((base, quote, *of_money) == (None,) * 6, Reason.INVALID_INSTRUMENT)
         return instrument
     refuse_unless(base != quote, Reason.INVALID_INSTRUMENT)
     maker_fee, taker_fee = judge_fees(command.fee_asset, command.maker_fee, command.taker_fee)
-    refuse_unless(base in assets and quote in assets, Reason.UNKNOWN_ASSET)
+    refuse_unless((base is None or base in assets) and quote in assets, Reason.UNKNOWN_ASSET)
     lot, of_lot = instrument.lot_size, instrument.quantity_decimals
-    in_units(Number(lot, of_lot), assets[base], Reason.INVALID_INSTRUMENT)
+    if base is not None:
+        in_units(Number(lot, of_lot), assets[base], Reason.INVALID_INSTRUMENT)
     cost = Number(instrument.tick_size * lot, instrument.price_decimals + of_lot)
     in_units(cost, assets[quote], Reason.INVALID_INSTRUMENT)
     return instrument._replace(

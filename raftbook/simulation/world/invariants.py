@@ -9,8 +9,8 @@ An order that is reported as accepted is final, wherever and how often it is ent
 - **Exactly once**: a submission is executed at one index, with the bytes that a node took.
 - **Real time**: no submission is in the log before a node took it. So what is sent after an answer has a higher index.
 - **One state**: two nodes that have applied the same index have the same digest chain.
-- **Money**: on each node and after every entry, the balances of an asset add up to its deposits minus its withdrawals.
-  Nobody has less than nothing free. What waiting orders hold pays for them, so none can fail for want of money.
+- **Money**: on each node and after every entry, the balances and the collateral of an asset add up to its deposits
+  minus its withdrawals. Nobody has less than nothing free. What waiting orders hold pays for them.
 - **A minority of wrong clocks** never carries log time ahead.
 
 The rules of Raft, from which this follows, are checked too:

@@ -2,7 +2,7 @@
 
 The log goes through the engine, which must give the digests and states of the nodes again, and the answers of their
 clients. One command after the other, it also goes through the naive engine, which follows the matching rules alone.
-Both must tell the same events, and end with the same books, orders and balances.
+Both must tell the same events, and end with the same books, orders, balances and positions.
 """
 
 from __future__ import annotations
@@ -44,7 +44,9 @@ def replay(
     answers: Iterable[Execution],
     states: Mapping[str, StateMachine],
 ) -> Counter[str]:
-    """How often each event happened. `digests` are by index; `states` are those of the nodes at the end of the log.
+    """How often each event happened, and each kind of step of a schedule.
+
+    `digests` are by index; `states` are those of the nodes at the end of the log.
 
     O(log x orders known), because of the naive engine.
     """
@@ -72,6 +74,7 @@ def replay(
     for node_id, other in states.items():
         require(other.to_snapshot() == snapshot, f"{node_id} has another state than the log gives")
     _compare(state.exchange, naive)
+    events.update({f"step: {step.name.lower()}": count for step, count in naive.steps_taken.items()})
     return events
 
 
@@ -95,3 +98,4 @@ def _compare(exchange: Exchange, naive: NaiveExchange) -> None:
     orders = naive.all_orders(open_only=False)
     require(exchange.orders(open_only=False) == orders, "serial execution ends with other orders")
     require(exchange.balances() == naive.money.told_balances(), "serial execution ends with other balances")
+    require(sorted(exchange.positions()) == naive.money.told_positions(), "serial execution ends with other positions")
