@@ -5,7 +5,7 @@ Percentages are integers in hundredths of a percent, and every comparison is exa
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.vocabulary.codes import BUY, NONE
@@ -146,7 +146,7 @@ def with_limits(instrument: Instrument, command: SetLimits) -> Instrument | Refu
 def _with_named_limits(instrument: Instrument, command: object, *, zero_removes: bool) -> Instrument | Refusal:
     quantities = instrument.quantity_decimals
     notionals = instrument.price_decimals + quantities
-    changes: dict[str, Any] = {}
+    changes: dict[str, int | None] = {}
     for name, decimals, largest in (
         ("min_quantity", quantities, MAX_INTEGER),
         ("max_quantity", quantities, MAX_INTEGER),
@@ -161,7 +161,7 @@ def _with_named_limits(instrument: Instrument, command: object, *, zero_removes:
             if isinstance(units, Refusal):
                 return units
             changes[name] = units
-    instrument = instrument._replace(**changes)
+    instrument = Instrument._make([changes.get(name, getattr(instrument, name)) for name in Instrument._fields])
     for what in ("quantity", "notional"):
         minimum, maximum = getattr(instrument, f"min_{what}"), getattr(instrument, f"max_{what}")
         if minimum is not None and maximum is not None and minimum > maximum:
