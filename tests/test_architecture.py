@@ -130,6 +130,7 @@ MODULES = modules()
 NAMES = {module.name for module in MODULES}
 
 
+@cache
 def imports_of(tree: ast.Module) -> list[str]:
     """The full names of all modules that are imported, at the top, in functions and for type checking alike."""
     imported = []

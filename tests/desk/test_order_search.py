@@ -46,7 +46,7 @@ def _small_slices(monkeypatch):
     monkeypatch.setattr(order_search, "CLOSED_COST", 1)
 
 
-@pytest.mark.parametrize("seed", seeds(5, quick=2))
+@pytest.mark.parametrize("seed", seeds(5, quick=1))
 async def test_the_orders_found_are_those_of_the_state_at_the_end(seed):
     market, random = Market(seed), Random(seed)
     found_any = 0

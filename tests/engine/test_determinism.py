@@ -92,6 +92,7 @@ def test_under_another_hash_seed_they_are_the_same(hash_seed, options):
     assert done.stdout.splitlines() == KEPT.read_text().splitlines()
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("name", LOG_NAMES)
 def test_restored_at_any_point_it_goes_on_as_if_nothing_had_been(all_logs, expected, name):
     log, numbers = all_logs[name], Random(name)
@@ -106,6 +107,7 @@ def test_restored_at_any_point_it_goes_on_as_if_nothing_had_been(all_logs, expec
     assert (machine.chain_digest.hex(), machine.state_digest()) == expected[name][1:]
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("name", LOG_NAMES)
 def test_decoded_and_encoded_again_it_is_the_same_log(all_logs, expected, name):
     log = all_logs[name]

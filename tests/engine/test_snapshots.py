@@ -220,7 +220,7 @@ class TestSnapshot:
     )
     @pytest.mark.parametrize(
         "nonsense",
-        [None, -1, *(pytest.param(more, marks=pytest.mark.campaign) for more in (1, True, 0, 2**63, "~"))],
+        [None, *(pytest.param(more, marks=pytest.mark.campaign) for more in (-1, 1, True, 0, 2**63, "~"))],
         ids=repr,
     )
     def test_a_snapshot_with_nonsense_anywhere_is_refused_or_restores_to_what_it_says(self, exchange, nonsense):

@@ -22,6 +22,7 @@ DENSE_LIVES = 24
 DENSE_COMMANDS = 400
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_every_script_of_the_engine(path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(scripting, "Session", FollowedSession)

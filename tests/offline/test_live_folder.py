@@ -81,6 +81,7 @@ class TestNothingChanges:
 
 
 class TestWhileItIsWritten:
+    @pytest.mark.campaign
     def test_every_reading_is_a_moment_of_the_log(self, written):
         """A writer writes over zeros, begins segments, takes snapshots, compacts and truncates without a pause."""
         stop, failures = threading.Event(), []

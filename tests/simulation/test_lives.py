@@ -62,8 +62,9 @@ def test_whatever_the_operator_does_nothing_is_lost_in_silence(first):
 @pytest.mark.quick
 def test_one_seed_is_one_story():
     assert live_with_accidents(7) == live_with_accidents(7)
-    assert live(7, steps=STEPS) == live(7, steps=STEPS)
-    assert live(7, steps=STEPS).trace_digest != live(8, steps=STEPS).trace_digest
+    life = live(7, steps=STEPS)
+    assert life == live(7, steps=STEPS)
+    assert life.trace_digest != live(8, steps=STEPS).trace_digest
 
 
 def test_one_seed_is_one_story_under_every_hash_seed():
