@@ -40,8 +40,8 @@ from raftbook.server.formats.problems import problem_of, problem_response, unexp
 from raftbook.server.middleware import AnswerHeaders
 from raftbook.sharding.desk import ShardDesk
 
-OPEN_PATHS: Final = ("/", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
-"""Routes without a declaration: the page and the documentation need no key, and the stream asks for one itself."""
+OPEN_PATHS: Final = ("/", "/admin", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
+"""Routes without a declaration: the pages and the documentation need no key, and the stream asks for one itself."""
 
 Metrics = Callable[[], Iterable[Metric]]
 

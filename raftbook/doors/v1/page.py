@@ -1,4 +1,4 @@
-"""Serves the trading page (web/) and the API reference (reference_page/): plain files, without a build step.
+"""Serves the pages of traders and operators (web/) and the API reference (reference_page/), without a build step.
 
 Redoc (MIT, https://github.com/Redocly/redoc) shows the reference. Its licences are in vendor/. The node reads the files
 once, when it starts, and serves them by their exact names, so no path leads out of the folder.
@@ -62,13 +62,14 @@ class Asset:
 
 
 def page_routes(api_addresses: Callable[[], Sequence[str]]) -> list[Route]:
-    """The trading page and the API reference. `api_addresses` returns the addresses (HOST:PORT) of all nodes now."""
+    """The pages and the API reference. `api_addresses` returns the addresses (HOST:PORT) of all nodes now."""
 
     def policy(request: Request) -> str:
         return content_security_policy(api_addresses(), secure=request.url.scheme == "https")
 
     return [
         *_routes("/", "/assets", "web", policy),
+        _page_route("/admin", load_assets()["admin.html"], policy),
         *_routes("/docs", "/docs", "reference_page", lambda _: _REFERENCE_POLICY),
     ]
 
@@ -76,9 +77,6 @@ def page_routes(api_addresses: Callable[[], Sequence[str]]) -> list[Route]:
 def _routes(page_path: str, files_path: str, folder: str, policy: Callable[[Request], str]) -> list[Route]:
     """The routes of a page and its other files."""
     assets = load_assets(folder)
-
-    async def page(request: Request) -> Response:
-        return _answer_with(request, assets["index.html"], {"Content-Security-Policy": policy(request)})
 
     async def file(request: Request) -> Response:
         name = request.path_params["name"]
@@ -88,7 +86,15 @@ def _routes(page_path: str, files_path: str, folder: str, policy: Callable[[Requ
         hint = f"near: {', '.join(near)}" if near else f"open {page_path} for the page"
         raise ProblemError(404, "no_such_asset", f"there is no file {name[:200]!a} here; {hint}")
 
-    return [Route(page_path, page, methods=["GET"]), Route(f"{files_path}/{{name:path}}", file, methods=["GET"])]
+    files = Route(f"{files_path}/{{name:path}}", file, methods=["GET"])
+    return [_page_route(page_path, assets["index.html"], policy), files]
+
+
+def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Route:
+    async def page(request: Request) -> Response:
+        return _answer_with(request, asset, {"Content-Security-Policy": policy(request)})
+
+    return Route(path, page, methods=["GET"])
 
 
 @cache

@@ -29,12 +29,14 @@ def own_origin(service: NodeService) -> str:
 # --- Files -----------------------------------------------------------------------------------------------------------
 
 
-async def test_the_page_names_only_files_that_are_there(http: httpx.AsyncClient):
-    page = await http.get("/")
+@pytest.mark.parametrize(("path", "script"), [("/", "main.js"), ("/admin", "admin/main.js")])
+async def test_the_page_names_only_files_that_are_there(http: httpx.AsyncClient, path: str, script: str):
+    page = await http.get(path)
     assert page.status_code == 200
+    assert "script-src 'self';" in page.headers["content-security-policy"]
     assert page.headers["content-type"] == "text/html; charset=utf-8"
     named = re.findall(r'(?:src|href)="/assets/([^"]+)"', page.text)
-    assert {"main.js", "styles/theme.css", "favicon.svg"} <= set(named)
+    assert {script, "styles/theme.css", "favicon.svg"} <= set(named)
     for name in named:
         assert (await http.get(f"/assets/{name}")).status_code == 200, name
 

@@ -1,5 +1,6 @@
 // Puts the page together: the chosen market and account, the feeds, and the panels that show them.
 
+import { showAbout } from "./frame/about.js";
 import { Api, Refused } from "./connection/api.js";
 import { BalancesView } from "./trading/balances_view.js";
 import { LocalBook } from "./market/book.js";
@@ -9,15 +10,16 @@ import { ClusterView } from "./frame/cluster.js";
 import { Commands } from "./trading/commands.js";
 import { isConfirmed } from "./frame/confirmation.js";
 import { DepthChart } from "./charts/depth_chart.js";
+import { clusterClock } from "./basics/cluster_clock.js";
 import { byId, element, everyFrame, setText } from "./basics/dom.js";
 import { formatUnits, grouped, parseUnits } from "./basics/format.js";
-import { Balances, Costs } from "./trading/funds.js";
+import { Balances, Costs, Positions } from "./trading/funds.js";
 import { Instrument } from "./market/instrument.js";
 import { startKeyDialog } from "./frame/key_dialog.js";
 import { Ladder } from "./market/ladder.js";
 import { MarketList } from "./market/markets.js";
 import { NodeList, nameOf } from "./connection/nodes.js";
-import { describe, Ticket } from "./trading/order_entry.js";
+import { asNo, describe, Ticket } from "./trading/order_entry.js";
 import { OwnOrders } from "./trading/own_orders.js";
 import { OwnOrdersView } from "./trading/own_orders_view.js";
 import { inWords, keyProblem } from "./basics/reasons.js";
@@ -62,6 +64,8 @@ let tradesFeed = null;
 let ordersFeed = null;
 let balances = null;
 let balancesFeed = null;
+let positions = null;
+let positionsFeed = null;
 
 const topBar = new TopBar();
 const marketList = new MarketList(api, instruments, showInstrument);
@@ -92,16 +96,26 @@ const startedTabs = startTabs();
 
 async function loadInstruments() {
   const { document } = await api.get("/v1/instruments");
-  for (const each of document) if (!instruments.has(each.symbol)) instruments.set(each.symbol, new Instrument(each));
+  const asked = decodeURIComponent(location.hash.slice(1));
+  if (instrument === null && asked !== "" && !document.some(({ symbol }) => symbol === asked)) {
+    // A link may lead to a market that has ended.
+    document.push(...(await api.get("/v1/instruments?all=true")).document.filter(({ symbol }) => symbol === asked));
+  }
+  for (const each of document) {
+    if (instruments.has(each.symbol)) instruments.get(each.symbol).update(each);
+    else instruments.set(each.symbol, new Instrument(each));
+  }
   if (instruments.size === 0) {
     marketList.show(null);
     showBanner("setup", "There are no markets yet. The administrator adds one with: raftbook instrument add ACME,price_decimals=2,tick_size=0.01");
   } else if (instrument === null) {
     showBanner("setup", null);
-    const asked = decodeURIComponent(location.hash.slice(1));
-    showInstrument(instruments.get(asked) ?? instruments.values().next().value);
+    const all = [...instruments.values()];
+    showInstrument(instruments.get(asked) ?? all.find(({ status }) => status !== "ended") ?? all[0]);
   }
-  if (document.some((each) => each.base_asset !== undefined)) await loadAssets();
+  followPositions();
+  aboutChanged();
+  if (document.some((each) => each.quote_asset !== undefined)) await loadAssets();
 }
 
 /** The assets, and what the account pays. */
@@ -129,7 +143,7 @@ function showFunds() {
   balancesView.showValuesFor(instrument);
   const [base, quote] = [instrument.baseAsset, instrument.quoteAsset].map((name) => ({ name, decimals: assets.get(name) }));
   const own = fees.get(instrument.symbol);
-  ticket.showFunds(balances, own === undefined ? null : new Costs(instrument, base, quote, own));
+  ticket.showFunds(balances, positions, own === undefined ? null : new Costs(instrument, base, quote, own));
 }
 
 async function keepInstruments() {
@@ -157,7 +171,20 @@ function showInstrument(chosen) {
   showFunds();
   ticket.show(chosen, book);
   steering.show(chosen, book);
+  aboutChanged();
   ordersChanged();
+}
+
+function aboutChanged() {
+  if (instrument !== null) showAbout(instrument, book, positions);
+}
+
+/** Counts down to the next step of the schedule, and then asks for the one after it. */
+function countDown() {
+  aboutChanged();
+  if (instrument === null || instrument.nextStep === null || instrument.nextStep.time / 1e6 > clusterClock.now()) return;
+  instrument.nextStep = null;
+  loadInstruments().catch(showProblem);
 }
 
 /** Labels name their unit: Price (USDT). */
@@ -185,7 +212,9 @@ function bookChanged() {
   if (book.status !== null && book.status !== instrument.status) {
     instrument.status = book.status;
     topBar.showStatus(book.status);
+    loadInstruments().catch(showProblem); // The next step may be another one.
   }
+  aboutChanged();
   showBanner("auction", auctionText(instrument, book));
 }
 
@@ -287,7 +316,11 @@ async function loadEnded() {
 function followBalances(chosen) {
   if (balancesFeed !== null) stream.unsubscribe(balancesFeed);
   balances = new Balances();
-  balancesView.show(balances);
+  if (positionsFeed !== null) stream.unsubscribe(positionsFeed);
+  positionsFeed = null;
+  positions = new Positions();
+  followPositions();
+  balancesView.show(balances, positions);
   fees = new Map();
   showFunds();
   const shown = balances;
@@ -297,6 +330,21 @@ function followBalances(chosen) {
   };
   const subscription = { channel: "balances", account: chosen, interval_ms: BOOK_INTERVAL_MS };
   balancesFeed = stream.subscribe(subscription, shown, changed, (code, detail) => {
+    shown.problem = inWords(code, detail);
+    changed();
+  });
+}
+
+/** Begins when there is a contract. */
+function followPositions() {
+  if (positionsFeed !== null || ![...instruments.values()].some(({ isContract }) => isContract)) return;
+  const shown = positions;
+  const changed = () => {
+    aboutChanged();
+    balancesView.render();
+    ticket.renderMarket();
+  };
+  positionsFeed = stream.subscribe({ channel: "positions", account, interval_ms: BOOK_INTERVAL_MS }, shown, changed, (code, detail) => {
     shown.problem = inWords(code, detail);
     changed();
   });
@@ -314,7 +362,7 @@ function ordersChanged() {
   if (own === null || instrument === null) return;
   const quantities = { buy: new Map(), sell: new Map() };
   for (const order of own.restingIn(instrument.symbol)) {
-    const price = parseUnits(order.price, instrument.priceDecimals);
+    const price = instrument.parsePrice(order.price);
     const leaves = parseUnits(order.leaves_quantity, instrument.quantityDecimals);
     const side = quantities[order.side];
     side.set(price, (side.get(price) ?? 0n) + leaves);
@@ -332,7 +380,7 @@ function tellFill(fill) {
   const verb = fill.side === "buy" ? "Bought" : "Sold";
   const traded = instruments.get(fill.symbol);
   const price = grouped(fill.price);
-  toast("good", `${verb} ${grouped(fill.quantity)} ${traded?.goods ?? fill.symbol}`, `at ${traded?.withQuote(price) ?? price}`);
+  toast("good", `${verb} ${grouped(fill.quantity)} ${traded?.goods ?? fill.symbol}`, `at ${traded?.withQuote(price) ?? price}${asNo(fill.side, fill.price, traded)}`);
 }
 
 function tellEnd(order) {
@@ -461,3 +509,4 @@ showAccount(recentAccounts()[0] ?? "default");
 stream.start();
 clusterView.start();
 keepInstruments();
+setInterval(countDown, 1_000);

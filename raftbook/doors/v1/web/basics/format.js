@@ -17,9 +17,16 @@ export function parseUnits(text, decimals) {
   return BigInt(whole + fraction.padEnd(decimals, "0") || "0");
 }
 
+/** As `parseUnits`, but the text may begin with a minus. */
+export function parseSigned(text, decimals) {
+  const [, minus, digits] = /^(-(?=[\d.]))?(.*)$/s.exec(text.trim());
+  const units = parseUnits(digits, decimals);
+  return units === null || minus === undefined ? units : -units;
+}
+
 /** Whether `text` is a decimal number at all, however precise. */
 export function isDecimal(text) {
-  return parseUnits(text, 36) !== null;
+  return /^-?(\d+\.?\d*|\.\d+)$/.test(text.trim());
 }
 
 /** `units` as text with exactly `decimals` decimals. */
@@ -94,6 +101,15 @@ export function toCoordinate(units, decimals) {
 /** Nanoseconds since the epoch as the time of day in the reader's time zone. */
 export function showTime(nanoseconds) {
   return new Date(nanoseconds / 1e6).toTimeString().slice(0, 8);
+}
+
+/** How long it is from `nowMs` until a time in nanoseconds: in 2 d 3 h, in 3 h 5 min, in 4 min 10 s. */
+export function showCountdown(nanoseconds, nowMs) {
+  const left = Math.ceil((nanoseconds / 1e6 - nowMs) / 1_000);
+  if (left <= 0) return "now";
+  const parts = [[left / 86_400, "d"], [(left / 3_600) % 24, "h"], [(left / 60) % 60, "min"], [left % 60, "s"]];
+  const first = parts.findIndex(([count]) => count >= 1);
+  return `in ${parts.slice(first, first + 2).map(([count, unit]) => `${Math.floor(count)} ${unit}`).join(" ")}`;
 }
 
 /** JSON in which a BigInt is an integer, as a time in nanoseconds must be: JSON.stringify knows no BigInt. */

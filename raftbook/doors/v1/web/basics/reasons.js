@@ -9,6 +9,9 @@ const REASONS = {
   instrument_halted: "Trading is halted. You can only cancel orders.",
   instrument_closed: "The market is closed.",
   instrument_in_auction: "An auction takes no fill-or-kill and no post-only orders. Choose other terms.",
+  instrument_ended: "The market has ended.",
+  price_outside_range: "The price is outside the range of this contract.",
+  book_cleared: "The operator canceled all orders of this market.",
   price_too_precise: "The price has too many decimals.",
   price_not_on_tick: "The price is not a multiple of the tick size.",
   quantity_too_precise: "The quantity has too many decimals.",
@@ -68,7 +71,7 @@ export function keyProblem(code, key) {
   return key === null ? "This exchange requires an API key." : (KEY_PROBLEMS[code] ?? "The exchange did not accept this key.");
 }
 
-function sentence(text) {
+export function sentence(text) {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}${/[.!?]$/.test(text) ? "" : "."}`;
 }
 
@@ -77,11 +80,23 @@ export const STATUS_WORDS = {
   halted: "Halted",
   closed: "Closed",
   auction: "Auction",
+  ended: "Ended",
 };
+
+/** What a step of a schedule does to an instrument that has `status` before it. */
+export function stepInWords(step, status) {
+  if (step.status === "auction") return status === "auction" ? "Uncross" : "Auction";
+  return { trading: "Opens", closed: "Closes", ended: "Ends" }[step.status] ?? step.status;
+}
 
 export const TYPE_WORDS = { limit: "Limit", market: "Market", stop: "Stop", stop_limit: "Stop limit", iceberg: "Iceberg" };
 
-export const TIME_IN_FORCE_WORDS = {
+/** With phases, the schedule says when the day ends. `instrument` may be unknown. */
+export function timeInForceInWords(name, instrument) {
+  return name === "day" && instrument?.hasPhases ? "Day (to the close)" : TIME_IN_FORCE_WORDS[name];
+}
+
+const TIME_IN_FORCE_WORDS = {
   gtc: "Good till canceled",
   ioc: "Immediate or cancel",
   fok: "Fill or kill",

@@ -77,7 +77,7 @@ export class CandleHistory {
   }
 
   #price(text) {
-    return parseUnits(text, this.#instrument.priceDecimals);
+    return this.#instrument.parsePrice(text);
   }
 }
 

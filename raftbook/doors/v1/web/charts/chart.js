@@ -64,7 +64,7 @@ export class PriceChart {
     this.#early = [];
     const asked = ++this.#asked;
     const minMove = toCoordinate(instrument.tick, instrument.priceDecimals);
-    this.#candles.applyOptions({ priceFormat: { type: "custom", minMove, formatter: (price) => grouped(price.toFixed(instrument.priceDecimals)) } });
+    this.#candles.applyOptions({ priceFormat: { type: "custom", minMove, formatter: (price) => grouped(price.toFixed(instrument.priceDecimals).replace(/^-(?=[0.]+$)/, "")) } });
     const empty = byId("chart-empty");
     try {
       const { document, logIndex } = await this.#api.get(this.#target());
@@ -175,12 +175,11 @@ export class PriceChart {
   #frame(proposed) {
     const range = this.#chart.timeScale().getVisibleLogicalRange();
     if (proposed === null || range === null || this.#history === null) return proposed;
-    const decimals = this.#instrument.priceDecimals;
     const { candles, last } = this.#history;
     const visible = candles.slice(Math.max(0, Math.ceil(range.from)), Math.floor(range.to) + 1);
     const frame = frameCandles(
-      visible.map(({ low, high }) => [toCoordinate(low, decimals), toCoordinate(high, decimals)]),
-      toCoordinate((visible.at(-1) ?? last).close, decimals),
+      visible.map(({ low, high }) => [this.#height(low), this.#height(high)]),
+      this.#height((visible.at(-1) ?? last).close),
     );
     return frame === null ? proposed : { ...proposed, priceRange: { minValue: frame.low, maxValue: frame.high } };
   }
@@ -205,9 +204,12 @@ export class PriceChart {
     setText(empty, "No trades yet");
   }
 
+  #height(price) {
+    return toCoordinate(price + this.#instrument.floor, this.#instrument.priceDecimals);
+  }
+
   #bar({ start, open, high, low, close }) {
-    const decimals = this.#instrument.priceDecimals;
-    const [o, h, l, c] = [open, high, low, close].map((units) => toCoordinate(units, decimals));
+    const [o, h, l, c] = [open, high, low, close].map((units) => this.#height(units));
     return { time: this.#axis.place(start), open: o, high: h, low: l, close: c };
   }
 

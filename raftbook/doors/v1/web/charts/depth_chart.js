@@ -146,7 +146,7 @@ function layOut(book, instrument, width, height, zoom) {
   const first = larger(frameDepth(distances), instrument.tick * LEAST_TICKS);
   const reach = larger((first * BigInt(Math.round(zoom * 1_000))) / 1_000n, instrument.tick);
   const low = middle - reach < 0n ? 0n : middle - reach;
-  const high = middle + reach;
+  const high = instrument.isContract && middle + reach > instrument.width ? instrument.width : middle + reach;
   const seenBids = bids.filter((level) => level.price >= low);
   const seenAsks = asks.filter((level) => level.price <= high);
   const most = larger(seenBids.at(-1)?.total ?? 0n, seenAsks.at(-1)?.total ?? 0n);

@@ -1,10 +1,11 @@
-// Reads over HTTP: from the node that the page talks to, and from the others where that one does not answer. Also steers a
-// sandbox, and notices when it was reset.
+// Reads over HTTP: from the node that the page talks to, and from the others where that one does not answer. Also sends the
+// operator's commands, steers a sandbox, and notices when it was reset.
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { Observable } from "../basics/observable.js";
 
 const TIMEOUT_MS = 3_000;
+const POST_TIMEOUT_MS = 60_000;
 const STEERING_TIMEOUT_S = 60;
 
 /** A node's refusal: `code` is stable, `message` is the node's own text, `key` is the one that was used, or null. */
@@ -30,7 +31,7 @@ export class Api {
     this.#credentials = credentials;
   }
 
-  /** {document, node, logIndex} of a GET. Raises Refused, or the last node's error where none of this cluster answers. */
+  /** {document, node, logIndex, nextCursor} of a GET. Raises Refused, or the last node's error where none of this cluster answers. */
   async get(target) {
     const { current, all } = this.#nodes;
     let failure = null;
@@ -75,12 +76,21 @@ export class Api {
     return response.json();
   }
 
+  /** The answer to a POST of the JSON text `body`. It goes to `node`, once. Raises Refused, or an error if there is no answer. */
+  async post(node, target, body) {
+    const { key } = this.#credentials;
+    const headers = { ...(await this.#credentials.headers(node.incarnation, "POST", target, body)), "Content-Type": "application/json" };
+    const response = await this.#fetch(node, target, { method: "POST", headers, body, signal: AbortSignal.timeout(POST_TIMEOUT_MS) });
+    if (!response.ok) throw new Refused(response.status, await problemOf(response), key);
+    return response.json();
+  }
+
   async #request(node, target) {
     const { key } = this.#credentials;
     const response = await this.#fetch(node, target, { headers: await this.#credentials.headers(node.incarnation, "GET", target) });
     if (!response.ok) throw new Refused(response.status, await problemOf(response), key);
     const logIndex = Number(response.headers.get("Raftbook-Log-Index"));
-    return { document: await response.json(), node, logIndex };
+    return { document: await response.json(), node, logIndex, nextCursor: response.headers.get("Raftbook-Next-Cursor") };
   }
 
   async #fetch(node, target, request) {

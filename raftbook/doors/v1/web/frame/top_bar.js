@@ -2,7 +2,7 @@
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, setClass, setText } from "../basics/dom.js";
-import { classOfChange, parseUnits, showChange, showCompact, showTime } from "../basics/format.js";
+import { classOfChange, parseUnits, showCompact, showTime } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
 import { keyProblem, STATUS_WORDS } from "../basics/reasons.js";
 
@@ -38,7 +38,7 @@ export class TopBar {
     const show = (units) => (units === null || units === undefined ? "–" : instrument.showPrice(units));
     setText(byId("quote-last"), show(price));
     setClass(byId("quote-last"), `quote-last ${direction > 0 ? "buy-text" : direction < 0 ? "sell-text" : ""}`);
-    const change = day === null ? null : showChange(day.close, day.open);
+    const change = day === null ? null : instrument.showChange(day.close, day.open);
     setText(byId("stat-change"), change ?? "–");
     setClass(byId("stat-change"), classOfChange(change));
     setText(byId("stat-high"), show(day?.high));

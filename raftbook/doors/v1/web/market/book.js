@@ -54,6 +54,8 @@ export class LocalBook {
   status = null;
   indication = null;
   lastPrice = null;
+  /** The result of a contract, once it is settled. */
+  settlementPrice = null;
   #instrument;
 
   constructor(instrument) {
@@ -82,16 +84,14 @@ export class LocalBook {
       if (message.status !== "auction") this.indication = null;
     }
     if (message.indication !== undefined) this.indication = message.indication;
-    if (message.last_price !== undefined) this.lastPrice = parseUnits(message.last_price, this.#instrument.priceDecimals);
+    if (message.last_price !== undefined) this.lastPrice = this.#instrument.parsePrice(message.last_price);
+    if (message.settlement_price !== undefined) this.settlementPrice = this.#instrument.parsePrice(message.settlement_price);
     return true;
   }
 
   #setLevels(side, levels) {
     for (const [price, quantity] of levels ?? []) {
-      side.set(
-        parseUnits(price, this.#instrument.priceDecimals),
-        parseUnits(quantity, this.#instrument.quantityDecimals),
-      );
+      side.set(this.#instrument.parsePrice(price), parseUnits(quantity, this.#instrument.quantityDecimals));
     }
   }
 }

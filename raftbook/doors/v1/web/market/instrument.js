@@ -1,6 +1,8 @@
 // An instrument: its numbers, and how its prices and quantities are read and shown.
+//
+// As in the engine, the units of a contract's price count from its floor. So they are above zero, also where the price is not.
 
-import { formatUnits, parseUnits, showShort, showUnits } from "../basics/format.js";
+import { formatUnits, parseSigned, parseUnits, showChange, showShort, showUnits } from "../basics/format.js";
 
 export class Instrument {
   constructor(document) {
@@ -9,16 +11,31 @@ export class Instrument {
     this.quantityDecimals = document.quantity_decimals;
     this.tick = parseUnits(document.tick_size, this.priceDecimals);
     this.lot = parseUnits(document.lot_size, this.quantityDecimals);
-    this.minQuantity = optional(document.min_quantity, this.quantityDecimals);
-    this.maxQuantity = optional(document.max_quantity, this.quantityDecimals);
-    this.minNotional = optional(document.min_notional, this.priceDecimals + this.quantityDecimals);
-    this.maxNotional = optional(document.max_notional, this.priceDecimals + this.quantityDecimals);
+    this.title = document.title ?? null;
+    this.isContract = document.floor_price !== undefined;
+    this.floor = this.isContract ? parseSigned(document.floor_price, this.priceDecimals) : 0n;
+    /** From the floor to the cap; null unless it is a contract. */
+    this.width = this.isContract ? this.parsePrice(document.cap_price) : null;
+    /** Whether it is a contract from 0 to 1: a question with yes or no. */
+    this.isQuestion = this.floor === 0n && this.width === 10n ** BigInt(this.priceDecimals);
     this.status = document.status;
-    /** The names of its assets, null if its orders need no money. */
+    /** The names of its assets, null if its orders need no money. A contract has no base asset. */
     this.baseAsset = document.base_asset ?? null;
     this.quoteAsset = document.quote_asset ?? null;
     /** Whether a buyer's fee is taken from what it buys. */
     this.buyerPaysInBase = document.fee_asset === "received";
+    this.update(document);
+  }
+
+  /** Takes over what an operator or the clock can change. The status comes from the book. */
+  update(document) {
+    this.minQuantity = optional(document.min_quantity, this.quantityDecimals);
+    this.maxQuantity = optional(document.max_quantity, this.quantityDecimals);
+    this.minNotional = optional(document.min_notional, this.priceDecimals + this.quantityDecimals);
+    this.maxNotional = optional(document.max_notional, this.priceDecimals + this.quantityDecimals);
+    this.hasPhases = document.schedule?.phases !== undefined;
+    /** {time, status}, or null. */
+    this.nextStep = document.next_step ?? null;
   }
 
   /** What is bought and sold: BTC, or the symbol where orders need no money. */
@@ -31,8 +48,37 @@ export class Instrument {
     return this.quoteAsset === null ? text : `${text} ${this.quoteAsset}`;
   }
 
+  /** The units of a price; null if the text is no number, or too precise. */
+  parsePrice(text) {
+    const units = parseSigned(text, this.priceDecimals);
+    return units === null ? null : units - this.floor;
+  }
+
   price(units) {
-    return formatUnits(units, this.priceDecimals);
+    return formatUnits(units + this.floor, this.priceDecimals);
+  }
+
+  /** In a question, the price of No for that of Yes, and the other way round. Both are texts. */
+  otherPrice(text) {
+    return this.price(this.width - this.parsePrice(text));
+  }
+
+  /** The distance between two prices, such as a tick or a spread. */
+  showDistance(units) {
+    return showUnits(units, this.priceDecimals);
+  }
+
+  /** In percent. A contract's price can be zero or negative, so it has the difference. */
+  showChange(units, before) {
+    if (!this.isContract) return showChange(units, before);
+    return units < before ? `−${this.showDistance(before - units)}` : `${units > before ? "+" : ""}${this.showDistance(units - before)}`;
+  }
+
+  /** A signed quantity, given as text: 10 Yes, 3 short. */
+  showPosition(text) {
+    const units = parseSigned(text, this.quantityDecimals);
+    const [long, short] = this.isQuestion ? ["Yes", "No"] : ["long", "short"];
+    return units === 0n ? "closed" : units > 0n ? `${this.showQuantity(units)} ${long}` : `${this.showQuantity(-units)} ${short}`;
   }
 
   quantity(units) {
@@ -40,7 +86,7 @@ export class Instrument {
   }
 
   showPrice(units) {
-    return showUnits(units, this.priceDecimals);
+    return showUnits(units + this.floor, this.priceDecimals);
   }
 
   showQuantity(units) {
@@ -56,7 +102,8 @@ export class Instrument {
   averagePrice({ notional, filled_quantity: filled }) {
     const quantity = parseUnits(filled, this.quantityDecimals);
     if (quantity === 0n) return null;
-    return (2n * parseUnits(notional, this.priceDecimals + this.quantityDecimals) + quantity) / (2n * quantity);
+    const fromFloor = parseSigned(notional, this.priceDecimals + this.quantityDecimals) - this.floor * quantity;
+    return (2n * fromFloor + quantity) / (2n * quantity);
   }
 
   /** Price times quantity has the decimals of both. Zeros beyond the price's decimals are left out. */

@@ -52,7 +52,7 @@ export class Ladder {
       this.#instrument = instrument;
       this.#step = instrument.tick;
       this.#stepSelect.replaceChildren(
-        ...(instrument.priceDecimals < FINE_DECIMALS ? STEPS : STEPS_OF_FINE_TICKS).map((multiple) => element("option", { value: multiple * instrument.tick }, instrument.price(multiple * instrument.tick))),
+        ...(instrument.priceDecimals < FINE_DECIMALS ? STEPS : STEPS_OF_FINE_TICKS).map((multiple) => element("option", { value: multiple * instrument.tick }, instrument.showDistance(multiple * instrument.tick))),
       );
     }
     this.render();
@@ -174,6 +174,7 @@ function makeRow() {
 
 function spreadText(instrument, bid, ask, status, indication, position) {
   if (position === null) return "Loading …";
+  if (status === "ended") return "Ended";
   if (status === "auction") {
     return indication?.price === undefined
       ? "Auction: no price yet"
@@ -181,5 +182,5 @@ function spreadText(instrument, bid, ask, status, indication, position) {
   }
   if (bid === null && ask === null) return "No orders yet";
   if (bid === null || ask === null) return bid === null ? "No bids" : "No asks";
-  return `Spread ${instrument.showPrice(ask - bid)}`;
+  return `Spread ${instrument.showDistance(ask - bid)}`;
 }

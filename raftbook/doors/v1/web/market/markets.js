@@ -1,7 +1,7 @@
 // The list of markets: prices and changes of the day, and the choice of what the page shows.
 
 import { byId, element, setClass, setText } from "../basics/dom.js";
-import { classOfChange, parseUnits, showChange } from "../basics/format.js";
+import { classOfChange, parseUnits } from "../basics/format.js";
 import { STATUS_WORDS } from "../basics/reasons.js";
 
 const INTERVAL_MS = 2_000;
@@ -70,10 +70,10 @@ export class MarketList {
   }
 
   #fill(row, { status, last_price: lastPrice, day }, instrument, now) {
-    const price = (text) => parseUnits(text, instrument.priceDecimals);
+    const price = (text) => instrument.parsePrice(text);
     // `day` is the last day with a trade, which may not be today.
     const today = day !== undefined && now - day.start < DAY_NS ? day : null;
-    const change = today === null ? null : showChange(price(today.close), price(today.open));
+    const change = today === null ? null : instrument.showChange(price(today.close), price(today.open));
     setText(row.price, lastPrice === undefined ? "–" : instrument.showPrice(price(lastPrice)));
     const isTrading = status === "trading";
     setText(row.change, isTrading ? (change ?? "–") : (STATUS_WORDS[status] ?? status));
@@ -82,7 +82,7 @@ export class MarketList {
   }
 
   #addRow(symbol) {
-    const row = element("button", { type: "button", class: "market-row", "data-symbol": symbol });
+    const row = element("button", { type: "button", class: "market-row", "data-symbol": symbol, title: this.#instruments.get(symbol).title });
     row.append(element("b", {}, symbol));
     for (const name of ["price", "change", "volume"]) row[name] = row.appendChild(element("span", {}, "–"));
     row.addEventListener("click", () => {
@@ -96,7 +96,7 @@ export class MarketList {
 
   #filter() {
     const wanted = this.#search.value.trim().toLowerCase();
-    for (const [symbol, row] of this.#rows) row.hidden = !symbol.toLowerCase().includes(wanted);
+    for (const [symbol, row] of this.#rows) row.hidden = !`${symbol} ${row.title}`.toLowerCase().includes(wanted);
   }
 
   /** ↑ and ↓ walk through the markets; Enter in the search takes the first one. */

@@ -51,7 +51,7 @@ export class TradeTape {
   #read(message) {
     return {
       id: message.trade_id,
-      price: parseUnits(message.price, this.#instrument.priceDecimals),
+      price: this.#instrument.parsePrice(message.price),
       quantity: parseUnits(message.quantity, this.#instrument.quantityDecimals),
       takerSide: message.taker_side,
       auction: message.auction === true,

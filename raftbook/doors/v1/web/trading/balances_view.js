@@ -12,6 +12,7 @@ const MOST_NAMED = 3;
 
 export class BalancesView {
   #balances = null;
+  #positions = null;
   /** The asset in which values are shown; null while none is known. */
   #target = null;
   /** As in GET /v1/tickers; null before the first answer. */
@@ -30,8 +31,9 @@ export class BalancesView {
     setInterval(() => this.#loadPrices(), PRICES_INTERVAL_MS);
   }
 
-  show(balances) {
+  show(balances, positions) {
     this.#balances = balances;
+    this.#positions = positions;
     this.render();
   }
 
@@ -42,7 +44,7 @@ export class BalancesView {
   }
 
   async #loadPrices() {
-    if (this.#isLoading || this.#target === null || this.#balances.all.length === 0 || document.hidden) return;
+    if (this.#isLoading || this.#target === null || this.#isEmpty || document.hidden) return;
     this.#isLoading = true;
     // Without an answer the last prices stay; the top bar tells about the connection.
     const answer = await this.#api.get("/v1/tickers").catch(() => null);
@@ -52,15 +54,22 @@ export class BalancesView {
     this.render();
   }
 
+  get #isEmpty() {
+    return this.#balances.all.length + this.#positions.all.length === 0;
+  }
+
   #render() {
     if (this.#balances === null) return;
     if (this.#tickers === null) this.#loadPrices();
     const { all, position, problem } = this.#balances;
     const empty = byId("balances-empty");
-    empty.hidden = all.length > 0;
+    empty.hidden = !this.#isEmpty;
     setText(empty, problem ?? (position === null ? "Loading …" : "This account has no money"));
-    const worth = this.#tickers === null || all.length === 0 ? null : valueIn(this.#target, all, this.#markets(), this.#assets);
-    const valueOf = (asset) => (worth === null ? "–" : worth.values.has(asset) ? this.#showValue(worth.values.get(asset)) : "no price");
+    // A position counts as what a settlement at the last price would pay. No asset has a space in its name.
+    const held = this.#positions.all.map((each) => ({ ...each, name: `${each.symbol} position`, instrument: this.#instruments.get(each.symbol) }));
+    const owned = [...all, ...held.map(({ name, instrument, value }) => ({ name, asset: instrument?.quoteAsset, balance: value }))];
+    const worth = this.#tickers === null || this.#isEmpty ? null : valueIn(this.#target, owned, this.#markets(), this.#assets);
+    const valueOf = (name) => (worth === null ? "–" : worth.values.has(name) ? this.#showValue(worth.values.get(name)) : "no price");
     byId("balance-rows").replaceChildren(
       ...all.map((balance) =>
         element(
@@ -69,6 +78,14 @@ export class BalancesView {
           element("td", {}, element("b", {}, balance.asset)),
           ...["balance", "held", "free"].map((name) => element("td", { class: "number" }, shorter(grouped(balance[name])))),
           element("td", { class: "number" }, valueOf(balance.asset)),
+        ),
+      ),
+      ...held.map(({ name, symbol, instrument, quantity }) =>
+        element(
+          "tr",
+          {},
+          element("td", {}, element("b", {}, symbol)),
+          ...[instrument?.showPosition(quantity) ?? grouped(quantity), "", "", valueOf(name)].map((text) => element("td", { class: "number" }, text)),
         ),
       ),
     );

@@ -4,7 +4,7 @@ import { NotTaken } from "../connection/delivery.js";
 import { grouped } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
 import { checkPrice, checkQuantity } from "./order_check.js";
-import { describe } from "./order_entry.js";
+import { asNo, describe } from "./order_entry.js";
 import { inWords } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
 
@@ -164,5 +164,5 @@ function tradedText(order, events, instrument) {
   const trades = events.filter((event) => [event.maker_order_id, event.taker_order_id].includes(order.order_id));
   const prices = new Set(trades.map((trade) => trade.price));
   const at = prices.size === 1 ? "at" : "at an average price of";
-  return `${order.side === "buy" ? "Bought" : "Sold"} ${quantity} ${instrument.goods} ${at} ${instrument.withQuote(instrument.showPrice(average))}.`;
+  return `${order.side === "buy" ? "Bought" : "Sold"} ${quantity} ${instrument.goods} ${at} ${instrument.withQuote(instrument.showPrice(average))}${asNo(order.side, instrument.price(average), instrument)}.`;
 }

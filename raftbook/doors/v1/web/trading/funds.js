@@ -27,9 +27,43 @@ export class Balances {
   }
 
   /** What is free of `asset`, {name, decimals}. */
-  free({ name, decimals }) {
+  free(asset) {
+    return this.#amount(asset, "free");
+  }
+
+  /** What its orders hold of `asset`. */
+  held(asset) {
+    return this.#amount(asset, "held");
+  }
+
+  #amount({ name, decimals }, field) {
     const balance = this.all.find((each) => each.asset === name);
-    return balance === undefined ? 0n : parseUnits(balance.free, decimals);
+    return balance === undefined ? 0n : parseUnits(balance[field], decimals);
+  }
+}
+
+/** What one account holds of contracts, from the channel `positions`. Each message has all of it. */
+export class Positions {
+  /** Each as GET /v1/positions has it. */
+  all = [];
+  /** The log index of the last message; null before the first. */
+  position = null;
+  /** Why the positions cannot be shown, or null. */
+  problem = null;
+
+  reset() {
+    this.position = null;
+  }
+
+  apply(message) {
+    this.all = message.positions;
+    this.position = message.sequence;
+    this.problem = null;
+    return true;
+  }
+
+  of(symbol) {
+    return this.all.find((each) => each.symbol === symbol);
   }
 }
 
@@ -38,6 +72,7 @@ export class Costs {
   #notionalDecimals;
   #quantityDecimals;
   #lot;
+  #width;
   #makerFee;
 
   /** `base` and `quote` are {name, decimals}; `fees` are {maker_fee, taker_fee}, texts in percent. */
@@ -51,6 +86,7 @@ export class Costs {
     this.#quantityDecimals = instrument.quantityDecimals;
     this.#notionalDecimals = instrument.priceDecimals + instrument.quantityDecimals;
     this.#lot = instrument.lot;
+    this.#width = instrument.width;
   }
 
   /** The highest fee that an order can pay: `isMarket` never waits in the book. */
@@ -68,6 +104,15 @@ export class Costs {
   paid(notional, isMarket) {
     const { cost, fee } = this.of(notional, isMarket);
     return this.buyerPaysInBase ? cost : cost + fee;
+  }
+
+  /**
+   * In a contract: {stake, fee, payout} of `quantity`, in the quote asset. `notional` counts from the floor. The payout is what
+   * the best result pays, and also what closing so much of a position brings back.
+   */
+  stakes(side, notional, quantity, isMarket) {
+    const [buyer, seller] = [notional, this.#width * quantity - notional].map((each) => this.of(each, isMarket));
+    return { stake: (side === "buy" ? buyer : seller).cost, fee: (buyer.cost < seller.cost ? buyer : seller).fee, payout: buyer.cost + seller.cost };
   }
 
   /** The fee on a quantity, in the base asset. */

@@ -1,7 +1,7 @@
 // Checks a ticket by the rules of the exchange (engine/SEMANTICS.md), so that most mistakes show while they are typed. The
 // exchange still decides: only it knows all orders.
 
-import { formatUnits, isDecimal, parseUnits } from "../basics/format.js";
+import { formatUnits, isDecimal, parseSigned } from "../basics/format.js";
 
 /** Times in force by order type, the default first. */
 export const TIMES_IN_FORCE = {
@@ -37,7 +37,8 @@ export function mayPostOnly(type, timeInForce) {
 
 /**
  * Checks `ticket`, texts as they were typed: {side, type, price, stopPrice, quantity, displayQuantity, timeInForce,
- * postOnly, expireTime}, and perhaps {trailingPercent, takeProfit, stopLoss}. Returns {errors, command, exits, units}: errors by
+ * postOnly, expireTime}, and perhaps {trailingPercent, takeProfit, stopLoss, isNo}. With `isNo`, the prices are those of No
+ * (questions.js). Returns {errors, command, exits, units}: errors by
  * field; the fields of the command `new`, null with errors; the orders that start when it is filled; {price, stopPrice, quantity},
  * each null where it is missing or wrong.
  */
@@ -57,12 +58,7 @@ export function checkTicket(ticket, instrument, now) {
   if (display !== null && quantity !== null) checkDisplay(display, quantity, instrument, errors);
   const expireTime = ticket.timeInForce === "gtd" ? checkExpiry(ticket.expireTime, now, errors) : null;
   const units = { price, stopPrice, quantity };
-  if (price !== null && quantity !== null && instrument.minNotional !== null && price * quantity < instrument.minNotional) {
-    errors.quantity ??= `The total must be at least ${instrument.showNotional(instrument.minNotional)}`;
-  }
-  if (price !== null && quantity !== null && instrument.maxNotional !== null && price * quantity > instrument.maxNotional) {
-    errors.quantity ??= `The total must be at most ${instrument.showNotional(instrument.maxNotional)}`;
-  }
+  if (price !== null && quantity !== null) checkNotional((ticket.isNo ? instrument.width - price : price) * quantity, instrument, errors);
   const exits = checkExits(ticket, price ?? (trails ? null : stopPrice), instrument, errors);
   if (Object.keys(errors).length > 0) return { errors, command: null, exits, units };
   const command = {
@@ -84,6 +80,13 @@ export function checkTicket(ticket, instrument, now) {
 
 export function isGiven(text = "") {
   return text.trim() !== "";
+}
+
+function checkNotional(notional, instrument, errors) {
+  const { minNotional: least, maxNotional: most } = instrument;
+  const total = instrument.isQuestion ? "The total at the price of Yes" : instrument.isContract ? "The total above the floor" : "The total";
+  if (least !== null && notional < least) errors.quantity ??= `${total} must be at least ${instrument.showNotional(least)}`;
+  if (most !== null && notional > most) errors.quantity ??= `${total} must be at most ${instrument.showNotional(most)}`;
 }
 
 function checkTrailing(text, errors) {
@@ -115,12 +118,12 @@ function checkExits(ticket, entryPrice, instrument, errors) {
 
 /** The price in units, or null with an error that says what to write. */
 export function checkPrice(text, instrument, field, errors) {
-  const units = checkNumber(text, instrument.priceDecimals, field, errors);
+  const units = instrument.isContract ? checkRange(text, instrument, field, errors) : checkNumber(text, instrument.priceDecimals, field, errors);
   if (units === null) return null;
   if (units % instrument.tick !== 0n) {
     const below = units - (units % instrument.tick);
-    const near = below === 0n ? [below + instrument.tick] : [below, below + instrument.tick];
-    errors[field] = `Must be a multiple of ${instrument.price(instrument.tick)}. Try ${near.map((each) => instrument.price(each)).join(" or ")}`;
+    const near = [below, below + instrument.tick].filter((each) => each !== 0n && each !== instrument.width);
+    errors[field] = `Must be a multiple of ${instrument.showDistance(instrument.tick)}. Try ${near.map((each) => instrument.price(each)).join(" or ")}`;
     return null;
   }
   return units;
@@ -136,16 +139,29 @@ export function checkQuantity(text, instrument, field, errors) {
   return units;
 }
 
-function checkNumber(text, decimals, field, errors) {
-  const units = parseUnits(text, decimals);
+function checkRange(text, instrument, field, errors) {
+  if (checkDecimal(text, instrument.priceDecimals, field, errors) === null) return null;
+  const units = instrument.parsePrice(text);
+  if (units > 0n && units < instrument.width) return units;
+  errors[field] = `Must be above ${instrument.showPrice(0n)} and below ${instrument.showPrice(instrument.width)}`;
+  return null;
+}
+
+function checkDecimal(text, decimals, field, errors) {
+  const units = parseSigned(text, decimals);
   if (units === null) {
     if (text.trim() === "") errors[field] = "Enter a number";
     else if (!isDecimal(text)) errors[field] = "Enter a number such as 12.5";
     else errors[field] = decimals === 0 ? "Whole numbers only" : `At most ${decimals} decimals`;
-    return null;
   }
-  if (units === 0n || units > MOST_UNITS) {
-    errors[field] = units === 0n ? "Must be above zero" : "Too large";
+  return units;
+}
+
+function checkNumber(text, decimals, field, errors) {
+  const units = checkDecimal(text, decimals, field, errors);
+  if (units === null) return null;
+  if (units <= 0n || units > MOST_UNITS) {
+    errors[field] = units <= 0n ? "Must be above zero" : "Too large";
     return null;
   }
   return units;

@@ -2,20 +2,25 @@
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, element, everyFrame, setText } from "../basics/dom.js";
-import { formatUnits, grouped, parseUnits } from "../basics/format.js";
+import { formatUnits, grouped, parseSigned, parseUnits } from "../basics/format.js";
 import { shorter, showAmount } from "./funds.js";
 import { checkTicket, fieldsOf, isGiven, mayPostOnly, TIMES_IN_FORCE } from "./order_check.js";
 import { boughtFor, estimate } from "./order_estimate.js";
-import { TIME_IN_FORCE_WORDS } from "../basics/reasons.js";
+import { mirroredBook, mirroredOrder } from "./questions.js";
+import { timeInForceInWords } from "../basics/reasons.js";
 
 const NUMBERS = ["price", "stopPrice", "quantity", "displayQuantity"];
 const OPTIONAL = ["trailingPercent", "takeProfit", "stopLoss"];
+const PRICES = ["price", "stopPrice", "takeProfit", "stopLoss"];
 
 export class Ticket {
   #form = byId("ticket");
   #instrument = null;
   #book = null;
   #balances = null;
+  #positions = null;
+  /** Whether the fields have the prices of No (questions.js). */
+  #isNo = false;
   /** What the account's orders cost in this instrument; null if they need no money. */
   #costs = null;
   /** How much a market order that buys may cost; null if its quantity was typed. */
@@ -59,17 +64,21 @@ export class Ticket {
     }
     this.#instrument = instrument;
     this.#book = book;
-    setText(byId("side-buy"), `Buy ${instrument.baseAsset ?? ""}`.trim());
-    setText(byId("side-sell"), `Sell ${instrument.baseAsset ?? ""}`.trim());
-    setText(byId("hint-tick"), `tick ${instrument.price(instrument.tick)}`);
+    setText(byId("side-buy"), instrument.isQuestion ? "Yes" : `Buy ${instrument.baseAsset ?? ""}`.trim());
+    setText(byId("side-sell"), instrument.isQuestion ? "No" : `Sell ${instrument.baseAsset ?? ""}`.trim());
+    // A phone's keys for decimals have no minus.
+    for (const name of PRICES) this.#form.elements[name].inputMode = instrument.floor < 0n ? "text" : "decimal";
+    this.#offerTimes();
+    setText(byId("hint-tick"), `tick ${instrument.showDistance(instrument.tick)}`);
     setText(byId("hint-lot"), `lot ${instrument.quantity(instrument.lot)}`);
     this.render();
   }
 
-  /** `balances` and `costs` as in funds.js. */
-  showFunds(balances, costs) {
+  /** All three as in funds.js. */
+  showFunds(balances, positions, costs) {
     if (balances !== this.#balances) this.#spend = null;
     this.#balances = balances;
+    this.#positions = positions;
     this.#costs = costs;
     this.renderMarket();
   }
@@ -100,7 +109,11 @@ export class Ticket {
 
   take({ price, quantity }) {
     const has = fieldsOf(this.#type);
-    if (has.price || has.stopPrice) this.#form.elements[has.price ? "price" : "stopPrice"].value = this.#instrument.price(price);
+    if (has.price || has.stopPrice) {
+      const name = has.price ? "price" : "stopPrice";
+      this.#form.elements[name].value = this.#instrument.price(this.#isNo ? this.#instrument.width - price : price);
+      this.#touched.delete(name);
+    }
     this.#isPriceChosen ||= has.price;
     if (quantity !== null) {
       this.#form.elements.quantity.value = this.#instrument.quantity(quantity);
@@ -118,9 +131,11 @@ export class Ticket {
 
   render() {
     if (this.#instrument === null) return;
-    const { side, type, timeInForce } = this.#read();
-    this.#form.dataset.side = side;
+    this.#followSide();
+    const { type, timeInForce } = this.#read();
+    this.#form.dataset.side = this.#form.elements.side.value;
     for (const [name, shown] of Object.entries(fieldsOf(type))) this.#fieldOf(name).hidden = !shown;
+    this.#fieldOf("trailingPercent").hidden ||= this.#isNo; // Its percent would be of the price of Yes.
     this.#fieldOf("expireTime").hidden = timeInForce !== "gtd";
     this.#fieldOf("postOnly").hidden = !mayPostOnly(type, timeInForce);
     const { errors } = this.#check();
@@ -128,31 +143,52 @@ export class Ticket {
     this.#renderMarket();
   }
 
+  /** Between Yes and No, a price from the book becomes that of the other answer. A typed one stays. */
+  #followSide() {
+    const isNo = this.#instrument.isQuestion && this.#form.elements.side.value === "sell";
+    if (isNo === this.#isNo) return;
+    this.#isNo = isNo;
+    this.#form.elements.trailingPercent.value = "";
+    for (const input of PRICES.map((name) => this.#form.elements[name])) {
+      if (!this.#touched.has(input.name) && this.#instrument.parsePrice(input.value) !== null) input.value = this.#instrument.otherPrice(input.value);
+    }
+  }
+
+  /** The book with the prices of the fields. */
+  get #market() {
+    return this.#isNo ? mirroredBook(this.#book, this.#instrument) : this.#book;
+  }
+
   /** What depends on the market as well: the best price, the total, the warning, and whether orders are accepted. */
   #renderMarket() {
     if (this.#book === null) return;
-    this.#fillInPrice();
+    const market = this.#market;
+    this.#fillInPrice(market);
     const { side, type, trailingPercent } = this.#read();
-    const best = (side === "buy" ? this.#book.asks : this.#book.bids).best;
-    setText(byId("ticket-best-label"), side === "buy" ? "Best ask" : "Best bid");
+    const best = (side === "buy" ? market.asks : market.bids).best;
+    setText(byId("ticket-best-label"), this.#instrument.isQuestion ? `Best price for ${this.#goods}` : side === "buy" ? "Best ask" : "Best bid");
     setText(byId("ticket-best"), best === null ? "–" : this.#instrument.withQuote(this.#instrument.showPrice(best)));
     const { units } = this.#check();
-    const { notional, isEstimate, warning } = estimate({ side, type, trails: isGiven(trailingPercent), ...units }, this.#instrument, this.#book);
+    const { notional, isEstimate, warning, traded = units.quantity } = estimate({ side, type, trails: isGiven(trailingPercent), ...units }, this.#instrument, market);
     setText(byId("ticket-total-label"), isEstimate ? "Estimated total" : "Total");
     setText(byId("ticket-total"), notional === null ? "–" : `${isEstimate ? "≈ " : ""}${this.#instrument.showNotional(notional)}`);
-    const lacking = this.#renderFunds(notional, units.quantity, isEstimate ? "≈ " : "");
+    const about = isEstimate ? "≈ " : "";
+    const { isContract, hasPhases } = this.#instrument;
+    byId("ticket-payout-row").hidden = !isContract;
+    const lacking = isContract ? this.#renderStakes(notional, traded, units, about) : this.#renderFunds(notional, units.quantity, about);
     const closed = this.#whyClosed();
-    setText(byId("ticket-warning"), closed === null ? (lacking ?? warning ?? "") : "");
+    const mayCancel = hasPhases && market.status === "closed" && !this.#isReadOnly;
+    setText(byId("ticket-warning"), closed === null ? (lacking ?? warning ?? "") : mayCancel ? "You can still cancel your orders." : "");
     byId("submit").disabled = closed !== null;
     this.#form.toggleAttribute("data-closed", closed !== null);
     setText(byId("submit-text"), closed ?? this.#summary());
   }
 
   /** The price follows the market until the user begins an order. It never changes in an order that could be sent. */
-  #fillInPrice() {
+  #fillInPrice(market) {
     const { price, quantity } = this.#form.elements;
     if (this.#isPriceChosen || quantity.value !== "" || document.activeElement === price) return;
-    const units = this.#book.lastPrice ?? this.#book.asks.best ?? this.#book.bids.best;
+    const units = market.lastPrice ?? market.asks.best ?? market.bids.best;
     if (units === null || price.value === this.#instrument.price(units)) return;
     price.value = this.#instrument.price(units);
     this.#showError("price", undefined);
@@ -178,6 +214,33 @@ export class Ticket {
     const isLacking = buys ? notional !== null && total > free : quantity !== null && quantity > this.#costs.sells(free);
     if (document.activeElement !== this.#form.elements.share) this.#showShare(notional, quantity, free);
     return isLacking ? `You have only ${showAmount(free, buys ? quote : base)}.` : null;
+  }
+
+  /** In a contract: the stake for `traded`, its fee, and what it can pay. Returns a warning if the order surely needs too much. */
+  #renderStakes(notional, traded, { price, quantity }, about) {
+    const [costs, instrument] = [this.#costs, this.#instrument];
+    byId("share").hidden = true;
+    byId("ticket-fee-row").hidden = costs === null;
+    setText(byId("ticket-total-label"), "Stake with fee");
+    setText(byId("ticket-payout-label"), instrument.isQuestion ? `Pays if ${this.#goods}` : "Pays at most");
+    for (const name of ["fee", "total", "payout"]) setText(byId(`ticket-${name}`), "–");
+    if (costs === null) return null;
+    const { side, type } = this.#read();
+    const isMarket = type === "market" || type === "stop";
+    setText(byId("ticket-fee-label"), `Fee${isMarket ? "" : ", at most"} (${percent(costs.rate(isMarket))})`);
+    if (notional === null) return null;
+    const { stake, fee, payout } = costs.stakes(side, notional, traded, isMarket);
+    setText(byId("ticket-fee"), about + showAmount(fee, costs.quote));
+    setText(byId("ticket-total"), about + showAmount(stake + fee, costs.quote));
+    setText(byId("ticket-payout"), showAmount(payout, costs.quote));
+    const position = parseSigned(this.#positions.of(instrument.symbol)?.quantity ?? "0", instrument.quantityDecimals);
+    const closable = this.#form.elements.side.value === "buy" ? -position : position;
+    const widthOf = (units) => costs.stakes(side, 0n, units, isMarket).payout;
+    const needed = (price === null ? widthOf(quantity) : stake + fee) - (closable > 0n ? widthOf(closable) : 0n);
+    const free = this.#balances.free(costs.quote);
+    // What orders of the other side hold may cover this one as well.
+    if (needed <= free + this.#balances.held(costs.quote)) return null;
+    return `${price === null ? `Without a price, this order needs ${showAmount(needed, costs.quote)}. ` : ""}You have only ${showAmount(free, costs.quote)}.`;
   }
 
   /** Puts the slider where the typed quantity is. */
@@ -219,17 +282,22 @@ export class Ticket {
   /** Why no order can be entered now, or null. */
   #whyClosed() {
     if (this.#isReadOnly) return "Your key cannot trade";
-    return { halted: "Trading is halted", closed: "Market is closed" }[this.#book.status ?? this.#instrument.status] ?? null;
+    return { halted: "Trading is halted", closed: "Market is closed", ended: "Market has ended" }[this.#book.status ?? this.#instrument.status] ?? null;
   }
 
   get #type() {
     return this.#form.elements.type.value;
   }
 
+  get #goods() {
+    return this.#instrument.isQuestion ? (this.#isNo ? "No" : "Yes") : this.#instrument.goods;
+  }
+
   #read() {
     const { side, type, price, stopPrice, quantity, displayQuantity, timeInForce, postOnly, expireTime } = this.#form.elements;
     return {
-      side: side.value,
+      side: this.#isNo ? "buy" : side.value,
+      isNo: this.#isNo,
       type: type.value,
       price: price.value,
       stopPrice: stopPrice.value,
@@ -260,12 +328,12 @@ export class Ticket {
   #summary() {
     const { side, type, price, quantity } = this.#read();
     const verb = side === "buy" ? "Buy" : "Sell";
-    const { goods } = this.#instrument;
+    const goods = this.#goods;
     if (this.#spend !== null) return `${verb} ${goods} for ${showAmount(this.#spend, this.#costs.quote)}`;
     const what = parseUnits(quantity, this.#instrument.quantityDecimals) === null ? goods : `${quantity.trim()} ${goods}`;
     if (type === "market") return `${verb} ${what} at market`;
     if (type === "stop") return `${verb} ${what} on stop`;
-    const units = parseUnits(price, this.#instrument.priceDecimals);
+    const units = this.#instrument.parsePrice(price);
     return units === null ? `${verb} ${what}` : `${verb} ${what} at ${this.#instrument.withQuote(this.#instrument.showPrice(units))}`;
   }
 
@@ -287,7 +355,7 @@ export class Ticket {
   #offerTimes() {
     const select = this.#form.elements.timeInForce;
     const times = TIMES_IN_FORCE[this.#type];
-    select.replaceChildren(...times.map((name) => element("option", { value: name }, TIME_IN_FORCE_WORDS[name])));
+    select.replaceChildren(...times.map((name) => element("option", { value: name }, timeInForceInWords(name, this.#instrument))));
     select.value = this.#times.get(this.#type) ?? times[0];
   }
 
@@ -295,14 +363,14 @@ export class Ticket {
   #stepBy(input, count) {
     const isPrice = input.name === "price" || input.name === "stopPrice";
     const step = isPrice ? this.#instrument.tick : this.#instrument.lot;
-    const decimals = isPrice ? this.#instrument.priceDecimals : this.#instrument.quantityDecimals;
-    const buys = this.#form.elements.side.value === "buy";
-    const start = isPrice ? ((buys ? this.#book?.asks : this.#book?.bids)?.best ?? this.#book?.lastPrice ?? null) : 0n;
-    const given = parseUnits(input.value, decimals);
+    const market = this.#market;
+    const start = isPrice ? ((this.#read().side === "buy" ? market.asks : market.bids).best ?? market.lastPrice) : 0n;
+    const given = isPrice ? this.#instrument.parsePrice(input.value) : parseUnits(input.value, this.#instrument.quantityDecimals);
     let units;
     if (given === null) units = isPrice && start !== null ? start : step;
     else units = given - (given % step) + count * step;
     if (units < step) units = step;
+    if (isPrice && this.#instrument.isContract && units >= this.#instrument.width) units = this.#instrument.width - step;
     input.value = isPrice ? this.#instrument.price(units) : this.#instrument.quantity(units);
     this.#changed(input);
   }
@@ -323,13 +391,19 @@ export class Ticket {
       delete command.quantity;
       command.spend = formatUnits(this.#spend, this.#costs.quote.decimals);
     }
-    this.#onSubmit(command, exits);
+    const inBook = (order) => (this.#isNo ? mirroredOrder(order, this.#instrument) : order);
+    this.#onSubmit(inBook(command), exits.map(inBook));
   }
 }
 
 /** A fee in ten-thousandths of a percent: 0.1%. */
 function percent(fee) {
   return `${formatUnits(fee, 4).replace(/\.?0+$/, "")}%`;
+}
+
+/** What follows the price of a sell in a question: (No at 0.30). */
+export function asNo(side, price, instrument) {
+  return instrument?.isQuestion && side === "sell" && price !== undefined ? ` (No at ${instrument.otherPrice(price)})` : "";
 }
 
 /** An order in one line: Buy 5 ACME at 100.25. `instrument` is undefined while the page does not know it yet. */
@@ -340,5 +414,5 @@ export function describe({ side, quantity, spend, symbol, price, stop_price: sto
   const stop = stopPrice === undefined ? "" : `, stop ${money(stopPrice)}`;
   const trail = trailing === undefined ? "" : `, trailing ${Number(trailing)}%`;
   const at = price === undefined ? (type === "market" ? " at market" : "") : ` at ${money(price)}`;
-  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(quantity)} ${goods}${at}${stop}${trail}`;
+  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(quantity)} ${goods}${at}${asNo(side, price, instrument)}${stop}${trail}`;
 }

@@ -7,7 +7,8 @@ const FAR_PERCENT = 2n;
 
 /**
  * `order` has {side, type, price, stopPrice, quantity}: units, null where nothing valid was typed. A stop may have `trails`.
- * Returns {notional, isEstimate, warning}; notional and warning are null where there is nothing to tell.
+ * Returns {notional, isEstimate, warning}; notional and warning are null where there is nothing to tell. If a market order
+ * cannot trade in full, `traded` is the quantity of the notional.
  */
 export function estimate(order, instrument, book) {
   const { type, price, stopPrice, quantity } = order;
@@ -52,10 +53,10 @@ function estimateMarket({ side, quantity }, instrument, book) {
   let warning = null;
   if (last === null) warning = `No ${side === "buy" ? "sell" : "buy"} orders: nothing would trade now.`;
   else if (left > 0n) warning = `Only ${instrument.showQuantity(quantity - left)} of ${instrument.showQuantity(quantity)} can trade now.`;
-  else if (isFar(side, last, levels.best)) {
-    warning = `The last part would trade at ${instrument.showPrice(last)}, ${distance(last, levels.best)} from the best price.`;
+  else if (isFar(side, last, levels.best, instrument)) {
+    warning = `The last part would trade at ${instrument.showPrice(last)}, ${distance(last, levels.best, instrument)} from the best price.`;
   }
-  return { notional: notional === 0n ? null : notional, isEstimate: true, warning };
+  return { notional: notional === 0n ? null : notional, isEstimate: true, warning, traded: quantity - left };
 }
 
 /** A buy limit far above the market, or a sell limit far below it. */
@@ -67,8 +68,8 @@ function priceWarning({ side, type, price, stopPrice }, instrument, book) {
   else if (best !== null) market = [best, side === "buy" ? "the best ask" : "the best bid"];
   else market = [book.lastPrice, "the last price"];
   const [reference, name] = market;
-  if (reference === null || !isFar(side, price, reference)) return null;
-  return `This price is ${distance(price, reference)} ${price > reference ? "above" : "below"} ${name}, ${instrument.showPrice(reference)}.`;
+  if (reference === null || !isFar(side, price, reference, instrument)) return null;
+  return `This price is ${distance(price, reference, instrument)} ${price > reference ? "above" : "below"} ${name}, ${instrument.showPrice(reference)}.`;
 }
 
 function stopWarning({ side, stopPrice, trails }, instrument, { lastPrice }) {
@@ -82,13 +83,15 @@ function oppositeOf(side, book) {
   return side === "buy" ? book.asks : book.bids;
 }
 
-function isFar(side, price, reference) {
+/** A question is measured by its range, since one tick is a large part of a low price. */
+function isFar(side, price, reference, instrument) {
   const worse = side === "buy" ? price - reference : reference - price;
-  return worse * 100n > reference * FAR_PERCENT;
+  return worse * 100n > (instrument.isQuestion ? instrument.width : reference) * FAR_PERCENT;
 }
 
-/** How far one price is from another, in percent: 12.5%. */
-function distance(price, reference) {
+/** How far one price is from another, in percent: 12.5%. In a contract it is the difference. */
+function distance(price, reference, instrument) {
   const apart = price > reference ? price - reference : reference - price;
+  if (instrument.isContract) return instrument.showDistance(apart);
   return `${formatUnits((apart * 1_000n) / reference, 1)}%`;
 }

@@ -2,7 +2,7 @@
 
 import { byId, element, everyFrame, icon, setText } from "../basics/dom.js";
 import { grouped, parseUnits, shareOf, showTime } from "../basics/format.js";
-import { inWords, TIME_IN_FORCE_WORDS, TYPE_WORDS } from "../basics/reasons.js";
+import { inWords, timeInForceInWords, TYPE_WORDS } from "../basics/reasons.js";
 
 const MOST_ROWS = 200;
 
@@ -107,14 +107,15 @@ export class OwnOrdersView {
     const share = shareOf(parseUnits(order.filled_quantity, decimals) ?? 0n, parseUnits(order.quantity, decimals) ?? 1n);
     if (row.share !== share) row.bar.style.setProperty("--share", (row.share = share));
     setText(parts.force, order.post_only ? `${order.time_in_force.toUpperCase()} · post only` : order.time_in_force.toUpperCase());
-    parts.force.title = TIME_IN_FORCE_WORDS[order.time_in_force] ?? "";
+    parts.force.title = timeInForceInWords(order.time_in_force, this.#instrumentOf(order.symbol)) ?? "";
     setText(parts.status, statusOf(order));
   }
 
   /** Turns price and quantity into fields. Enter saves, Escape discards. */
   #edit(row, order) {
     row.editing = true;
-    const field = (label, value) => element("input", { value, inputmode: "decimal", "aria-label": `${label} of order ${order.order_id}` });
+    const inputmode = this.#instrumentOf(order.symbol)?.floor < 0n ? "text" : "decimal";
+    const field = (label, value) => element("input", { value, inputmode, "aria-label": `${label} of order ${order.order_id}` });
     // The exchange sets the price of a stop that buys.
     const price = order.price === undefined || order.order_type === "stop" ? null : field("Price", order.price);
     const quantity = field("Quantity", order.quantity);

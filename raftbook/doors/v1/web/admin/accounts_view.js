@@ -1,0 +1,117 @@
+// All accounts, page by page, and one account with its balances, positions, orders and keys.
+
+import { block, cancelAll, changeCredit, createKey, revokeKey, transfer, unblock } from "./account_actions.js";
+import { button, facts, numbers, panel, statusPill, Table } from "./parts.js";
+import { element } from "../basics/dom.js";
+import { grouped } from "../basics/format.js";
+import { TYPE_WORDS } from "../basics/reasons.js";
+import { shorter } from "../trading/funds.js";
+
+const PAGE = 100;
+const MOST_NAMED = 3;
+
+export function accountsView(venue, account) {
+  return account === null ? allAccounts(venue) : oneAccount(venue, account);
+}
+
+function allAccounts(venue) {
+  let next = null;
+  const table = new Table({
+    columns: [
+      { title: "Account", cell: ({ account }) => element("a", { href: `#accounts/${account}` }, element("b", {}, account)) },
+      { title: "Status", cell: ({ status }) => statusPill(status) },
+      { title: "Balances", cell: ({ balances }) => some(balances.map(({ balance, asset }) => `${shorter(grouped(balance))} ${asset}`)) },
+      { title: "Positions", cell: ({ positions }) => some(positions.map(({ quantity, symbol }) => `${grouped(quantity)} ${symbol}`)) },
+      numbers("Open orders", "open_orders"),
+      { title: "Keys", isNumber: true, cell: ({ key_ids: ids }) => String(ids.length) },
+    ],
+    key: ({ account }) => account,
+    actions: ({ account, status }) => ({
+      Deposit: () => transfer(venue, "deposit", account),
+      Withdraw: () => transfer(venue, "withdraw", account),
+      Credit: () => changeCredit(venue, account),
+      "Cancel orders": () => cancelAll(venue, account),
+      ...(status === "blocked" ? { Unblock: () => unblock(venue, account) } : { Block: () => block(venue, account) }),
+    }),
+    empty: "No accounts. The first deposit opens one.",
+  });
+  const from = element("input", { type: "search", placeholder: "From the name", "aria-label": "Show accounts from this name on", maxlength: 36 });
+  from.addEventListener("input", venue.refresh);
+  const further = button("Next page", () => {
+    from.value = next;
+    venue.refresh();
+  });
+
+  async function refresh() {
+    const cursor = from.value.trim() === "" ? "" : `&cursor=${encodeURIComponent(from.value.trim())}`;
+    const { document, nextCursor } = await venue.api.get(`/v1/accounts?limit=${PAGE}${cursor}`);
+    next = nextCursor;
+    further.hidden = next === null;
+    table.show(document);
+  }
+
+  return { panels: [panel("Accounts", [from, further, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
+}
+
+function some(texts) {
+  const more = texts.length > MOST_NAMED ? [`${texts.length - MOST_NAMED} more`] : [];
+  return [...texts.slice(0, MOST_NAMED), ...more].join(" · ") || "–";
+}
+
+function oneAccount(venue, account) {
+  const text = (title, name) => ({ title, cell: (item) => item[name] });
+  const state = facts();
+  const balances = new Table({
+    columns: [text("Asset", "asset"), numbers("Balance", "balance"), numbers("In orders", "held"), numbers("Credit", "credit_limit"), numbers("Free", "free")],
+    key: ({ asset }) => asset,
+    actions: (balance) => ({ Withdraw: () => transfer(venue, "withdraw", account, balance.asset), Credit: () => changeCredit(venue, account, balance) }),
+    empty: "No money.",
+  });
+  const positions = new Table({
+    columns: [text("Contract", "symbol"), numbers("Position", "quantity"), numbers("Paid in", "paid"), numbers("Value", "value"), numbers("Profit", "profit")],
+    key: ({ symbol }) => symbol,
+    empty: "No positions.",
+  });
+  const orders = new Table({
+    columns: [
+      text("Instrument", "symbol"),
+      { title: "Side", cell: ({ side }) => element("span", { class: `${side}-text` }, side === "buy" ? "Buy" : "Sell") },
+      { title: "Type", cell: ({ order_type: type }) => TYPE_WORDS[type] ?? type },
+      ...[numbers("Price", "price"), numbers("Stop price", "stop_price"), numbers("Quantity", "quantity"), numbers("Filled", "filled_quantity")],
+    ],
+    key: (order) => order.order_id,
+    empty: "No open orders.",
+  });
+  const keys = new Table({
+    columns: [text("Name", "name"), text("Id", "key_id"), text("Role", "role"), { title: "Accounts", cell: (key) => some(key.accounts) }],
+    key: (key) => key.key_id,
+    actions: (key) => ({ Revoke: () => revokeKey(venue, key) }),
+    empty: "No keys.",
+  });
+  const blocking = button("Block", () => block(venue, account));
+  const unblocking = button("Unblock", () => unblock(venue, account));
+
+  async function refresh() {
+    const name = encodeURIComponent(account);
+    const targets = [`/v1/accounts/${name}`, ...["balances", "positions", "orders"].map((what) => `/v1/${what}?account=${name}`), "/v1/keys"];
+    const [{ status, warning }, money, held, open, allKeys] = await Promise.all(targets.map((target) => venue.read(target)));
+    state.show({ Status: status, ...(warning !== undefined && { Warning: warning }) });
+    blocking.hidden = status === "blocked";
+    unblocking.hidden = !blocking.hidden;
+    balances.show(money);
+    positions.show(held);
+    orders.show(open);
+    keys.show(allKeys.filter((key) => key.revoked_at === undefined && key.accounts.includes(account)));
+  }
+
+  return {
+    panels: [
+      panel(`Account ${account}`, [blocking, unblocking], state.node),
+      panel("Balances", [button("Give credit", () => changeCredit(venue, account)), button("Deposit", () => transfer(venue, "deposit", account), "primary")], balances.node),
+      panel("Positions", [], positions.node),
+      panel("Open orders", [button("Cancel orders", () => cancelAll(venue, account))], orders.node),
+      panel("Keys", [button("New key", () => createKey(venue, account))], keys.node),
+    ],
+    refresh,
+  };
+}

@@ -1,0 +1,135 @@
+// What the operator does to an instrument. A `listing` is an instrument as GET /v1/instruments has it.
+
+import { ask, assetOptions, WrongInput } from "./forms.js";
+import { counted } from "./parts.js";
+import { STATUS_WORDS } from "../basics/reasons.js";
+
+const OPEN_STATUSES = { trading: "Trading", auction: "Auction", closed: "Closed" };
+const FEES = [
+  { name: "maker_fee", label: "Maker fee", hint: "%", placeholder: "0" },
+  { name: "taker_fee", label: "Taker fee", hint: "%", placeholder: "0" },
+];
+const LIMITS = [
+  { name: "min_quantity", label: "Smallest quantity" },
+  { name: "max_quantity", label: "Largest quantity" },
+  { name: "min_notional", label: "Smallest total" },
+  { name: "max_notional", label: "Largest total" },
+  { name: "price_band", label: "Price band", hint: "%" },
+  { name: "market_protection", label: "Market protection", hint: "%" },
+  { name: "max_open_orders", label: "Open orders of an account", type: "number", min: 0 },
+];
+
+export async function addInstrument(venue) {
+  const assets = { "": "None", ...(await assetOptions(venue)) };
+  await ask(venue, {
+    title: "Add an instrument",
+    text: "With both assets, orders are backed by money. A contract has a quote asset, a floor and a cap: 0 and 1 for a question with yes or no.",
+    fields: [
+      { name: "symbol", label: "Symbol", required: true, isWide: true },
+      { name: "title", label: "Title", placeholder: "optional", isWide: true },
+      { name: "price_decimals", label: "Decimals of a price", type: "number", min: 0, value: 2, required: true },
+      { name: "quantity_decimals", label: "Decimals of a quantity", type: "number", min: 0, value: 0, required: true },
+      { name: "tick_size", label: "Tick", placeholder: "the last decimal" },
+      { name: "lot_size", label: "Lot", placeholder: "the last decimal" },
+      { name: "base_asset", label: "Base asset", options: assets },
+      { name: "quote_asset", label: "Quote asset", options: assets },
+      { name: "floor_price", label: "Floor", placeholder: "only in a contract" },
+      { name: "cap_price", label: "Cap", placeholder: "only in a contract" },
+      ...FEES,
+    ],
+    yes: "Add",
+    commands: (values) => [{ op: "add_instrument", ...values }],
+    done: ({ symbol }) => `${symbol} was added`,
+  });
+}
+
+export function halt(venue, { symbol }) {
+  return venue.run([{ op: "set_status", symbol, status: "halted" }], `${symbol} is halted`);
+}
+
+/** Also those that are closed, since their schedule would open them. */
+export async function haltAll(venue) {
+  const listings = (await venue.read("/v1/instruments")).filter(({ status }) => status in OPEN_STATUSES);
+  if (listings.length === 0) throw new Error("all instruments are halted or have ended");
+  await ask(venue, {
+    title: `Halt ${counted(listings.length, "instrument")}?`,
+    text: "Orders stay, and can be canceled. No schedule ends a halt: you resume each instrument.",
+    isDangerous: true,
+    yes: "Halt all",
+    commands: () => listings.map(({ symbol }) => ({ op: "set_status", symbol, status: "halted" })),
+    done: () => `Halted ${counted(listings.length, "instrument")}`,
+  });
+}
+
+export function resume(venue, { symbol }) {
+  return askForStatus(venue, symbol, "set_status", "Resume", "If it goes to trading, orders whose prices cross trade at once, at one price.");
+}
+
+export function uncross(venue, { symbol }) {
+  return askForStatus(venue, symbol, "uncross", "Uncross", "The orders whose prices cross trade at one price.");
+}
+
+/** Proposes the status that the schedule has for this moment. */
+async function askForStatus(venue, symbol, op, verb, text) {
+  const { phase } = await venue.read(`/v1/instruments/${symbol}/schedule`);
+  const hint = phase === undefined ? undefined : `the schedule says ${phase}`;
+  await ask(venue, {
+    title: `${verb} ${symbol}`,
+    text,
+    fields: [{ name: "status", label: "Status afterwards", hint, options: OPEN_STATUSES, value: phase ?? "trading", isWide: true }],
+    yes: verb,
+    commands: ({ status }) => [{ op, symbol, status }],
+    done: ({ status }) => `${symbol}: ${STATUS_WORDS[status]}`,
+  });
+}
+
+export function changeFees(venue, listing) {
+  const { symbol } = listing;
+  return ask(venue, {
+    title: `Fees of ${symbol}`,
+    text: "Open orders keep their fees. An account without fees of its own pays those of the instrument.",
+    fields: [...FEES.map((field) => ({ ...field, value: listing[field.name] })), { name: "account", label: "Only for the account", placeholder: "all accounts", isWide: true }],
+    yes: "Save",
+    commands: (values) => [{ op: "set_fees", symbol, ...values }],
+    done: () => `The fees of ${symbol} were changed`,
+  });
+}
+
+/** Sends only what the operator has changed. */
+export function changeLimits(venue, listing) {
+  const { symbol } = listing;
+  return ask(venue, {
+    title: `Limits of ${symbol}`,
+    text: `An empty field means no limit. Open orders stay.${listing.floor_price === undefined ? "" : " Totals and percentages count from the floor."}`,
+    fields: LIMITS.map((field) => ({ ...field, value: listing[field.name], placeholder: "none" })),
+    yes: "Save",
+    commands: (values) => {
+      const changed = LIMITS.filter(({ name }) => values[name] !== listing[name]);
+      if (changed.length === 0) throw new WrongInput("No limit was changed.");
+      return [{ op: "set_limits", symbol, ...Object.fromEntries(changed.map(({ name, type }) => [name, values[name] ?? (type === "number" ? 0 : "0")])) }];
+    },
+    done: () => `The limits of ${symbol} were changed`,
+  });
+}
+
+export function clearBook(venue, { symbol }) {
+  return ask(venue, {
+    title: `Cancel all orders in ${symbol}?`,
+    text: "This cancels the orders of all accounts. The status stays.",
+    isDangerous: true,
+    yes: "Cancel all orders",
+    commands: () => [{ op: "clear_book", symbol }],
+    done: () => `The orders in ${symbol} were canceled`,
+  });
+}
+
+export function end(venue, { symbol, floor_price: floor }) {
+  return ask(venue, {
+    title: `End ${symbol}?`,
+    text: `This cancels all its orders, and cannot be undone. The symbol can never be used again.${floor === undefined ? "" : " Positions stay until you settle it."}`,
+    typed: symbol,
+    yes: "End",
+    commands: () => [{ op: "set_status", symbol, status: "ended" }],
+    done: () => `${symbol} has ended`,
+  });
+}

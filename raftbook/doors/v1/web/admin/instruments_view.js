@@ -1,0 +1,110 @@
+// The operator's first view: what needs a hand, and all instruments.
+
+import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
+import { needsOf } from "./needs.js";
+import { button, counted, listingPill, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
+import { editSchedule } from "./schedule_form.js";
+import { clusterClock } from "../basics/cluster_clock.js";
+import { element } from "../basics/dom.js";
+import { grouped, showCountdown, showTime } from "../basics/format.js";
+import { stepInWords } from "../basics/reasons.js";
+
+/** Each indication takes a request, so the auctions take turns. */
+const INDICATIONS_AT_ONCE = 8;
+
+const toSettle = (_, { symbol }) => location.assign(`#settle/${symbol}`);
+const toSchedule = (_, { symbol }) => location.assign(`#schedule/${symbol}`);
+
+const NEEDS = {
+  halted: { text: () => "It is halted until you resume it.", actions: { Resume: resume } },
+  auction: { text: (listing) => `A volatility auction began at ${showTime(listing.volatility_auction_since)}, and nothing ends it.`, actions: { Uncross: uncross } },
+  unsettled: { text: (listing) => `It has ended. The result is missing for ${counted(listing.position_count, "account")}.`, actions: { Settle: toSettle } },
+  offsets: { text: ({ schedule }) => `Its offsets of ${schedule.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
+};
+
+export function instrumentsView(venue) {
+  let listings = [];
+  /** By symbol, the one that was read longest ago first. */
+  const indications = new Map();
+  const bound = (actions, listing) => Object.fromEntries(Object.entries(actions).map(([text, act]) => [text, () => act(venue, listing)]));
+  const needs = new Table({
+    columns: [
+      { title: "Instrument", cell: ({ listing }) => named(listing) },
+      { title: "Why", cell: ({ listing, need }) => NEEDS[need].text(listing) },
+    ],
+    key: ({ listing, need }) => `${listing.symbol} ${need}`,
+    actions: ({ listing, need }) => bound(NEEDS[need].actions, listing),
+    empty: "Nothing needs a hand.",
+  });
+  const table = new Table({
+    columns: [
+      { title: "Instrument", cell: named },
+      { title: "Status", cell: listingPill },
+      { title: "Next step", cell: nextStep },
+      numbers("Last price", "last_price"),
+      { title: "Indication", isNumber: true, cell: ({ symbol, status }) => (status === "auction" ? indicationText(indications.get(symbol)) : "–") },
+      numbers("Open interest", "open_interest"),
+      numbers("Orders", "resting_orders"),
+    ],
+    key: ({ symbol }) => symbol,
+    actions: (listing) => bound(actionsOf(listing), listing),
+    empty: "No instruments.",
+  });
+  const found = () => search.filter(listings);
+  const search = searchField(() => table.show(found()));
+  const withEnded = element("input", { type: "checkbox" });
+  withEnded.addEventListener("change", venue.refresh);
+
+  async function loadIndications() {
+    const wanted = new Set(found().slice(0, MOST_ROWS).filter(({ status }) => status === "auction").map(({ symbol }) => symbol));
+    for (const symbol of indications.keys()) if (!wanted.has(symbol)) indications.delete(symbol);
+    const inTurn = [...[...wanted].filter((symbol) => !indications.has(symbol)), ...indications.keys()];
+    for (const symbol of inTurn.slice(0, INDICATIONS_AT_ONCE)) {
+      const { indication } = await venue.read(`/v1/book/${symbol}?depth=1`);
+      indications.delete(symbol);
+      indications.set(symbol, indication);
+    }
+  }
+
+  async function refresh() {
+    const [listed, { tickers }] = await Promise.all([venue.read(`/v1/instruments?all=${withEnded.checked}`), venue.read("/v1/tickers")]);
+    const bySymbol = new Map(tickers.map((ticker) => [ticker.symbol, ticker]));
+    listings = listed.map((listing) => ({ ...bySymbol.get(listing.symbol), ...listing }));
+    await loadIndications();
+    const waiting = needsOf(listings, clusterClock.now());
+    needs.show(waiting);
+    needs.node.parentElement.classList.toggle("urgent", waiting.length > 0);
+    table.show(found());
+  }
+
+  const tools = [
+    element("label", { class: "check" }, withEnded, "With all that have ended"),
+    search.node,
+    button("Halt all", () => haltAll(venue)),
+    button("Add instrument", () => addInstrument(venue), "primary"),
+  ];
+  return { panels: [panel("Needs a hand", [], needs.node), panel("Instruments", tools, table.node)], refresh };
+}
+
+function actionsOf({ status, floor_price: floor, quote_asset: quote, settlement_price: result }) {
+  if (status === "ended") return floor !== undefined && result === undefined ? { Settle: toSettle } : {};
+  return {
+    ...(status === "auction" && { Uncross: uncross }),
+    ...((status === "halted" || status === "closed") && { Resume: resume }),
+    ...(status !== "halted" && { Halt: halt }),
+    ...(quote !== undefined && { Fees: changeFees }),
+    Limits: changeLimits,
+    Schedule: toSchedule,
+    "Cancel orders": clearBook,
+    End: end,
+  };
+}
+
+function nextStep({ next_step: step, status }) {
+  return step === undefined ? "–" : `${stepInWords(step, status)} ${showCountdown(step.time, clusterClock.now())}`;
+}
+
+function indicationText(indication) {
+  if (indication === undefined) return "…";
+  return indication.price === undefined ? "No price" : `${grouped(indication.quantity)} at ${grouped(indication.price)}`;
+}

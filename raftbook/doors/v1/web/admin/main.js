@@ -1,0 +1,105 @@
+// The operator's page: asks for an admin key, and keeps the view that the address names up to date, as in #schedule/ACME.
+
+import { accountsView } from "./accounts_view.js";
+import { instrumentsView } from "./instruments_view.js";
+import { moneyView } from "./money_view.js";
+import { scheduleView } from "./schedule_view.js";
+import { settleView } from "./settle_view.js";
+import { Venue } from "./venue.js";
+import { byId, element, setText } from "../basics/dom.js";
+import { keyProblem, sentence } from "../basics/reasons.js";
+import { Api, Refused } from "../connection/api.js";
+import { NodeList, nameOf } from "../connection/nodes.js";
+import { Credentials } from "../connection/signing.js";
+import { startKeyDialog } from "../frame/key_dialog.js";
+import { startTheme } from "../frame/theme.js";
+
+/**
+ * The views by their name in the address. `make(venue, subject)` returns {panels, refresh}. `subject` is what follows the slash
+ * in the address, or null. The page shows the panels after the first `refresh()`, and repeats that every few seconds.
+ */
+const VIEWS = [
+  { name: "instruments", title: "Instruments", make: instrumentsView },
+  { name: "schedule", title: "Schedule", make: scheduleView },
+  { name: "settle", title: "Settle", make: settleView },
+  { name: "accounts", title: "Accounts", make: accountsView },
+  { name: "money", title: "Money", make: moneyView },
+];
+const INTERVAL_MS = 2_000;
+
+const nodes = new NodeList(location.origin);
+const credentials = new Credentials(sessionStorage);
+const api = new Api(nodes, credentials);
+const venue = new Venue(api, refresh);
+let view = null;
+/** `unchecked`, `granted` or `refused`: whether the key in use may operate the exchange. */
+let access = "unchecked";
+let isLoading = false;
+let isOutdated = false;
+
+function showView() {
+  const [name, subject = null] = location.hash.slice(1).split("/");
+  const chosen = VIEWS.find((each) => each.name === name) ?? VIEWS[0];
+  const link = (each) => element("a", { href: `#${each.name}`, "aria-current": each === chosen && "page" }, each.title);
+  byId("views").replaceChildren(...VIEWS.map(link));
+  view = chosen.make(venue, subject || null);
+  byId("view").hidden = true;
+  byId("view").replaceChildren(...view.panels);
+  refresh();
+}
+
+/** One load runs at a time, so that a late answer never replaces a newer one. */
+async function refresh() {
+  isOutdated = true;
+  if (isLoading) return;
+  isLoading = true;
+  while (isOutdated && access !== "refused") {
+    isOutdated = false;
+    await load().catch(showProblem);
+  }
+  isLoading = false;
+}
+
+async function load() {
+  const [loaded, { key }] = [view, credentials];
+  const { document: cluster, node } = await api.get("/v1/cluster");
+  nodes.learn(cluster.nodes);
+  nodes.use(node);
+  if (access === "unchecked") await api.get("/v1/keys"); // Only an administrator may read this.
+  if (key !== credentials.key) return;
+  access = "granted";
+  await loaded.refresh();
+  if (loaded === view) byId("view").hidden = false;
+  showConnection("live", nameOf(node), cluster.quorum ? null : "Most nodes are unreachable. Nothing can change, and these figures may be out of date.");
+}
+
+function showProblem(error) {
+  if (!(error instanceof Refused)) {
+    showConnection("unreachable", "No answer", `These figures may be out of date: ${error.message}. Trying again …`);
+  } else if (error.status !== 401 && error.status !== 403) {
+    showConnection("live", nameOf(nodes.current), `This view could not be loaded. ${sentence(error.message)}`);
+  } else if (error.key === credentials.key) {
+    const reason = error.key === null || error.status === 403 ? "This page needs an admin key." : keyProblem(error.code, error.key);
+    access = "refused";
+    byId("view").hidden = true;
+    showConnection("locked", "Key needed", `${reason} Enter a key with the key button.`);
+    openKeyDialog(reason);
+  }
+}
+
+function showConnection(phase, text, problem) {
+  byId("connection").dataset.phase = phase;
+  setText(byId("connection-text"), text);
+  byId("banner").hidden = problem === null;
+  setText(byId("banner"), problem ?? "");
+  document.body.toggleAttribute("data-stale", problem !== null);
+}
+
+const openKeyDialog = startKeyDialog(credentials, () => {
+  access = "unchecked";
+  showView();
+});
+startTheme(() => {});
+addEventListener("hashchange", showView);
+setInterval(() => document.hidden || isLoading || refresh(), INTERVAL_MS);
+showView();

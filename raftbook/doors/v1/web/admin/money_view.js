@@ -1,0 +1,54 @@
+// For each asset: what has come in, and where it is. Also the exports for a spreadsheet.
+
+import { ask } from "./forms.js";
+import { button, numbers, panel, Table } from "./parts.js";
+import { saveCsv } from "../basics/csv.js";
+import { element } from "../basics/dom.js";
+import { parseSigned, showUnits } from "../basics/format.js";
+
+const TOTALS = { texts: ["asset"], numbers: ["net_deposits", "balances", "collateral", "credit_limits", "fee_balances"] };
+const BALANCES = { texts: ["account", "asset"], numbers: ["balance", "held", "credit_limit", "free"] };
+
+export function moneyView(venue) {
+  const table = new Table({
+    columns: [
+      { title: "Asset", cell: ({ asset }) => element("b", {}, asset) },
+      numbers("Deposits less withdrawals", "net_deposits"),
+      numbers("Balances", "balances"),
+      numbers("Collateral", "collateral"),
+      { title: "Check", isNumber: true, cell: check },
+      numbers("Credit given", "credit_limits"),
+      numbers("In fee accounts", "fee_balances"),
+    ],
+    key: ({ asset }) => asset,
+    empty: "No assets. Orders need no money.",
+  });
+  const note = element("p", { class: "note" }, "Balances and collateral add up to the deposits less the withdrawals. The fee accounts have the fees earned, unless they trade or transfer.");
+  const tools = [
+    button("Export totals", async () => saveCsv("money.csv", TOTALS, await venue.read("/v1/money"))),
+    button("Export balances", async () => saveCsv("balances.csv", BALANCES, await venue.read("/v1/balances"))),
+    button("Add asset", () => addAsset(venue), "primary"),
+  ];
+  return { panels: [panel("Money", tools, table.node, note)], refresh: async () => table.show(await venue.read("/v1/money")) };
+}
+
+function check(totals) {
+  const decimals = totals.net_deposits.split(".")[1]?.length ?? 0;
+  const [cameIn, balances, collateral] = [totals.net_deposits, totals.balances, totals.collateral].map((text) => parseSigned(text, decimals));
+  const missing = cameIn - balances - collateral;
+  return element("span", { class: missing === 0n ? "buy-text" : "sell-text" }, missing === 0n ? "Adds up" : `Off by ${showUnits(missing, decimals)}`);
+}
+
+function addAsset(venue) {
+  return ask(venue, {
+    title: "Add an asset",
+    text: "An asset cannot be removed. Its decimals are fixed once it is in use.",
+    fields: [
+      { name: "asset", label: "Name", placeholder: "USD", required: true },
+      { name: "decimals", label: "Decimals", type: "number", min: 0, value: 2, required: true },
+    ],
+    yes: "Add",
+    commands: (values) => [{ op: "add_asset", ...values }],
+    done: ({ asset }) => `${asset} was added`,
+  });
+}

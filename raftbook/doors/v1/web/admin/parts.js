@@ -1,0 +1,137 @@
+// What the operator's views are made of: panels, buttons and tables.
+
+import { element, setText } from "../basics/dom.js";
+import { grouped } from "../basics/format.js";
+import { sentence, STATUS_WORDS } from "../basics/reasons.js";
+import { toast } from "../basics/toasts.js";
+
+export const MOST_ROWS = 200;
+
+/** `tools` stand beside the title. */
+export function panel(title, tools, ...content) {
+  const head = element("header", { class: "panel-head" }, element("h2", { class: "grow" }, title), ...tools);
+  return element("section", { class: "panel", "aria-label": title }, head, ...content);
+}
+
+/** It takes no second click while `act()` runs. */
+export function button(text, act, style = "plain") {
+  const made = element("button", { type: "button", class: style }, text);
+  made.addEventListener("click", async () => {
+    if (made.ariaBusy === "true") return;
+    made.ariaBusy = "true";
+    try {
+      await act();
+    } catch (error) {
+      toast("bad", `${text} failed`, sentence(error.message));
+    }
+    made.ariaBusy = null;
+  });
+  return made;
+}
+
+export function statusPill(status) {
+  return element("span", { class: "status-pill", "data-status": status }, STATUS_WORDS[status] ?? sentence(status).slice(0, -1));
+}
+
+/** The symbol of an instrument, and its title if it has one. */
+export function named({ symbol, title }) {
+  return element("span", { class: "named", title }, element("b", {}, symbol), element("bdi", { class: "soft" }, title ?? ""));
+}
+
+/** A column with the number in the field `name`. */
+export function numbers(title, name) {
+  return { title, isNumber: true, cell: (item) => (item[name] === undefined ? "–" : grouped(item[name])) };
+}
+
+export function counted(count, thing) {
+  return `${grouped(count)} ${thing}${count === 1 ? "" : "s"}`;
+}
+
+/** A table that changes only the cells that differ, so that its buttons keep the focus and a click is not lost. */
+export class Table {
+  node;
+  #rows = new Map();
+  #body = element("tbody");
+  #note = element("p", { class: "note" });
+  #terms;
+
+  /**
+   * `columns` are {title, cell(item), isNumber}. `key(item)` names a row. `actions(item)` has the functions of its buttons by
+   * their texts. `empty` stands in a table without rows.
+   */
+  constructor({ columns, key, actions = null, empty }) {
+    this.#terms = { columns, key, actions, empty };
+    const titles = columns.map(({ title, isNumber }) => element("th", { scope: "col", class: isNumber && "number" }, title));
+    if (actions !== null) titles.push(element("th", { scope: "col" }, element("span", { class: "hidden" }, "Actions")));
+    const table = element("table", {}, element("thead", {}, element("tr", {}, ...titles)), this.#body);
+    this.node = element("div", { class: "table-body" }, table, this.#note);
+  }
+
+  show(items) {
+    const { key, empty } = this.#terms;
+    const rows = new Map(items.slice(0, MOST_ROWS).map((item) => [key(item), this.#rowOf(item)]));
+    for (const [name, row] of this.#rows) if (!rows.has(name)) row.remove();
+    this.#rows = rows;
+    [...rows.values()].forEach((row, index) => {
+      if (this.#body.children[index] !== row) this.#body.insertBefore(row, this.#body.children[index] ?? null);
+    });
+    this.#body.parentElement.hidden = items.length === 0;
+    setText(this.#note, items.length === 0 ? empty : items.length > MOST_ROWS ? `The first ${MOST_ROWS} of ${grouped(items.length)}` : "");
+  }
+
+  #rowOf(item) {
+    const { columns, key, actions } = this.#terms;
+    const row = this.#rows.get(key(item)) ?? element("tr", { "data-key": key(item) });
+    const cells = columns.map(({ cell, isNumber }) => element("td", { class: isNumber && "number" }, cell(item)));
+    if (actions !== null) {
+      row.actions = actions(item); // A button that stays acts on the latest item.
+      const buttons = Object.keys(row.actions).map((text) => button(text, () => row.actions[text](), "quiet"));
+      cells.push(element("td", { class: "deeds" }, ...buttons));
+    }
+    cells.forEach((cell, index) => {
+      const shown = row.children[index];
+      if (shown === undefined) row.append(cell);
+      else if (shown.textContent !== cell.textContent) shown.replaceWith(cell);
+    });
+    return row;
+  }
+}
+
+/** A list of names and texts. `show(texts)` takes the texts by name. */
+export function facts() {
+  const node = element("dl", { class: "facts" });
+  const show = (texts) => {
+    const entries = Object.entries(texts);
+    if (node.textContent === entries.flat().join("")) return;
+    node.replaceChildren(...entries.flatMap(([name, text]) => [element("dt", {}, name), element("dd", {}, text)]));
+  };
+  return { node, show };
+}
+
+/** A list of instruments, each with a link to #view/SYMBOL. `beside(title, details)` returns the panels of such a view. */
+export function chooser(view, empty) {
+  let chosen = null;
+  let all = [];
+  const link = (listing) => element("a", { href: `#${view}/${listing.symbol}`, "aria-current": listing.symbol === chosen && "true" }, named(listing));
+  const table = new Table({ columns: [{ title: "Instrument", cell: link }, { title: "Status", cell: listingPill }], key: ({ symbol }) => symbol, empty });
+  const search = searchField(() => table.show(search.filter(all)));
+  return {
+    show(listings, symbol) {
+      [all, chosen] = [listings, symbol];
+      table.show(search.filter(all));
+    },
+    beside: (title, details) => [element("div", { class: "beside" }, panel(title, [search.node], table.node), element("div", { class: "stack" }, ...details))],
+  };
+}
+
+/** A field to search instruments by symbol and title. `filter(listings)` returns those that match. */
+export function searchField(changed) {
+  const node = element("input", { type: "search", placeholder: "Search", "aria-label": "Search an instrument" });
+  node.addEventListener("input", changed);
+  const filter = (listings) => listings.filter(({ symbol, title = "" }) => `${symbol} ${title}`.toLowerCase().includes(node.value.trim().toLowerCase()));
+  return { node, filter };
+}
+
+export function listingPill(listing) {
+  return statusPill(listing.settlement_price === undefined ? listing.status : "settled");
+}

@@ -1,0 +1,61 @@
+// The form that replaces the schedule of one instrument or several.
+
+import { ask, WrongInput } from "./forms.js";
+
+export const DAYS = { mon: "Mon", tue: "Tue", wed: "Wed", thu: "Thu", fri: "Fri", sat: "Sat", sun: "Sun" };
+const PHASE = /^(\d\d?:\d\d(?::\d\d)?)\s+(trading|closed|auction)(?:\s+every\s+(\d+)\s*s)?$/;
+
+/** The form has no offsets, so the node adds those of the next ten years. */
+export async function editSchedule(venue, { symbol }) {
+  const listings = new Map((await venue.read("/v1/instruments?all=true")).map((listing) => [listing.symbol, listing]));
+  const schedule = listings.get(symbol).schedule ?? {};
+  const endOf = (each) => toMilliseconds(listings.get(each).schedule?.end_time);
+  const end = endOf(symbol);
+  await ask(venue, {
+    title: `Schedule of ${symbol}`,
+    text: "This replaces the whole schedule, and the present phase begins at once. Each day begins closed, unless a phase begins at 00:00.",
+    fields: [
+      { name: "phases", label: "Phases", hint: "one in each line, in local time", rows: 5, value: schedule.phases?.map(phaseText).join("\n"), placeholder: "08:50 auction\n09:00 trading\n12:00 auction every 900 s\n17:30 closed", isWide: true },
+      { name: "days", label: "Days", choices: DAYS, value: schedule.days ?? Object.keys(DAYS), isWide: true },
+      { name: "time_zone", label: "Time zone", value: schedule.time_zone, placeholder: "UTC, or Europe/Berlin" },
+      { name: "volatility_auction_s", label: "Volatility auction", hint: "seconds", type: "number", min: 1, value: schedule.volatility_auction_s, placeholder: "no end" },
+      { name: "holidays", label: "Holidays", value: schedule.holidays?.join(", "), placeholder: "2027-03-26, 2027-03-29", isWide: true },
+      { name: "end", label: `End of ${symbol}`, hint: "in UTC; an end is final", type: "datetime-local", step: "any", value: end === undefined ? undefined : new Date(end).toISOString().slice(0, -1), isWide: true },
+      { name: "others", label: "Also for", hint: "they keep their own end", placeholder: "other symbols, with commas", isWide: true },
+    ],
+    yes: "Save",
+    commands: ({ phases, days, holidays, end: typedEnd, others, ...rest }) => {
+      if (days.length === 0) throw new WrongInput("Choose at least one day.");
+      const symbols = new Set([symbol, ...(words(others) ?? [])]);
+      for (const each of symbols) if (!listings.has(each)) throw new WrongInput(`There is no instrument ${each}.`);
+      const terms = { ...rest, phases: phases?.split(/\s*\n\s*/).map(readPhase), days: days.length === 7 ? undefined : days, holidays: words(holidays) };
+      const ownEnd = typedEnd === undefined ? undefined : Date.parse(`${typedEnd}Z`);
+      if (Number.isNaN(ownEnd)) throw new WrongInput("The year of the end must have four digits.");
+      return [...symbols].map((each) => ({ op: "set_schedule", symbol: each, ...terms, end_time: toNanoseconds(each === symbol ? ownEnd : endOf(each)) }));
+    },
+    done: () => "The schedule was saved",
+  });
+}
+
+export function phaseText({ at, status, every_s: every }) {
+  return `${at} ${status}${every === undefined ? "" : ` every ${every} s`}`;
+}
+
+function readPhase(line, index) {
+  const match = PHASE.exec(line);
+  if (match === null) throw new WrongInput(`Phase ${index + 1}: write a time and trading, closed or auction, such as "09:00 trading" or "12:00 auction every 900 s".`);
+  const [, at, status, every] = match;
+  return { at: at.replace(/^\d:/, "0$&"), status, every_s: every === undefined ? undefined : Number(every) };
+}
+
+function words(text) {
+  return text?.split(/[\s,]+/).filter(Boolean);
+}
+
+function toMilliseconds(nanoseconds) {
+  return nanoseconds === undefined ? undefined : Math.round(nanoseconds / 1e6);
+}
+
+function toNanoseconds(milliseconds) {
+  return milliseconds === undefined ? undefined : BigInt(milliseconds) * 1_000_000n;
+}

@@ -1,0 +1,107 @@
+// Settles a contract: what longs and shorts would get at a price, and then the accounts that are still to be paid.
+
+import { ask } from "./forms.js";
+import { halt } from "./instrument_actions.js";
+import { button, chooser, counted, facts, MOST_ROWS, numbers, panel, Table } from "./parts.js";
+import { element, setText } from "../basics/dom.js";
+import { grouped } from "../basics/format.js";
+import { sentence } from "../basics/reasons.js";
+import { Refused } from "../connection/api.js";
+import { Instrument } from "../market/instrument.js";
+
+export function settleView(venue, subject) {
+  let symbol = subject;
+  let listing = null;
+  const contracts = chooser("settle", "No contracts.");
+  const terms = facts();
+  const preview = facts();
+  const holders = new Table({
+    columns: [
+      { title: "Account", cell: ({ account }) => element("a", { href: `#accounts/${account}` }, account) },
+      ...[numbers("Position", "quantity"), numbers("Paid in", "paid"), numbers("Value", "value"), numbers("Profit", "profit")],
+    ],
+    key: ({ account }) => account,
+    empty: "No account is left to be paid.",
+  });
+  const more = element("p", { class: "note" });
+  const price = element("input", { "aria-label": "Price", placeholder: "Price", autocomplete: "off" });
+  price.addEventListener("input", () => {
+    preview.show({});
+    venue.refresh();
+  });
+  const propose = (text, unitsOf) =>
+    button(text, () => {
+      const instrument = new Instrument(listing);
+      price.value = instrument.price(unitsOf(instrument));
+      price.dispatchEvent(new Event("input"));
+    });
+  const answers = [propose("Yes", ({ width }) => width), propose("No", () => 0n)];
+  const middle = propose("Void", ({ width, tick }) => (width / tick / 2n) * tick);
+  middle.title = "The middle of the range. If your terms name another price, type it.";
+  const halting = button("Halt first", () => halt(venue, listing));
+  const settling = button("Settle", settle, "danger");
+  const result = panel("Result", [], element("div", { class: "controls" }, ...answers, middle, price, element("span", { class: "grow" }), halting, settling), preview.node);
+  const details = [panel("Contract", [], terms.node), result, panel("Accounts to be paid", [], holders.node, more)];
+
+  const readPayout = (text) => venue.read(`/v1/instruments/${symbol}/payout?price=${encodeURIComponent(text)}`);
+
+  /** The question names the price and the amounts as the node has read them. */
+  async function settle() {
+    if (price.value.trim() === "") throw new Error("choose the result, or enter a price");
+    const payout = await readPayout(price.value.trim());
+    const { Longs: longs, Shorts: shorts } = payoutTexts(payout);
+    await ask(venue, {
+      title: `Settle ${symbol} at ${grouped(payout.price)}?`,
+      text: `Longs get ${longs}. Shorts get ${shorts}. This cannot be undone.`,
+      typed: symbol,
+      yes: "Settle",
+      commands: () => [{ op: "settle", symbol, price: payout.price }],
+      done: () => `${symbol} is settled at ${grouped(payout.price)}`,
+    });
+  }
+
+  async function showPreview() {
+    const typed = price.value.trim();
+    if (typed === "" || typed === "-" || result.hidden) return preview.show({});
+    const texts = await readPayout(typed).then(payoutTexts, (error) => {
+      if (!(error instanceof Refused) || ![400, 409].includes(error.status)) throw error;
+      return { "Not possible": sentence(error.message) };
+    });
+    if (typed === price.value.trim()) preview.show(texts);
+  }
+
+  async function refresh() {
+    const listings = (await venue.read("/v1/instruments?all=true")).filter((each) => each.floor_price !== undefined).sort((one, other) => rankOf(one) - rankOf(other));
+    symbol ??= listings[0]?.symbol ?? null;
+    listing = listings.find((each) => each.symbol === symbol) ?? null;
+    contracts.show(listings, symbol);
+    if (listing === null) return details.forEach((each) => (each.hidden = true));
+    const { settlement_price: settledAt, position_count: count, status } = listing;
+    for (const each of details) each.hidden = each === result && settledAt !== undefined;
+    for (const each of answers) each.hidden = !new Instrument(listing).isQuestion;
+    settling.disabled = status === "trading" || status === "auction";
+    halting.hidden = !settling.disabled;
+    terms.show({
+      Contract: listing.title === undefined ? symbol : `${symbol}: ${listing.title}`,
+      Range: `${grouped(listing.floor_price)} to ${grouped(listing.cap_price)}`,
+      "Open interest": grouped(listing.open_interest),
+      Collateral: `${grouped(listing.collateral)} ${listing.quote_asset}`,
+      ...(settledAt !== undefined && { Settled: `At ${grouped(settledAt)}. ${count === 0 ? "All accounts are paid." : `${counted(count, "account")} left.`}` }),
+    });
+    holders.show(await venue.read(`/v1/positions?symbol=${symbol}&limit=${MOST_ROWS}`));
+    setText(more, count > MOST_ROWS ? `The first ${MOST_ROWS} of ${grouped(count)}` : "");
+    await showPreview();
+  }
+
+  return { panels: contracts.beside("Contracts", details), refresh };
+}
+
+/** Contracts that wait for their result come first, and settled ones last. */
+function rankOf({ status, settlement_price: price }) {
+  return price !== undefined ? 2 : status === "ended" ? 0 : 1;
+}
+
+function payoutTexts({ asset, ...payout }) {
+  const text = (side) => `${grouped(payout[`${side}_amount`])} ${asset}, which is ${grouped(payout[`${side}_per_unit`])} for each unit`;
+  return { Longs: text("long"), Shorts: text("short") };
+}

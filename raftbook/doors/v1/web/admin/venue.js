@@ -1,0 +1,93 @@
+// What the operator's views use to read and to send commands, and the words for what became of the commands.
+
+import { clusterClock } from "../basics/cluster_clock.js";
+import { toJson } from "../basics/format.js";
+import { inWords, sentence } from "../basics/reasons.js";
+import { toast } from "../basics/toasts.js";
+import { Refused } from "../connection/api.js";
+import { Delivery, LIFETIME_MS, TRY_AGAIN_CODES } from "../connection/delivery.js";
+
+const COMMANDS_PER_REQUEST = 100;
+/** The node waits for the execution until the commands can no longer be executed. */
+const TARGET = `/v1/commands?wait_s=${LIFETIME_MS / 1_000 + 1}`;
+const UNKNOWN = { status: "unknown", detail: "No node said whether it was executed. Check the figures before you try again." };
+/** The words of reasons.js are for traders. */
+const REASONS = {
+  submission_expired: "The command came too late and was not executed. Send it again.",
+  insufficient_funds: "The account does not have that much free.",
+  instrument_open: "Trading must stop before the result is entered. Halt the contract first.",
+  duplicate_reference: "This reference was used with other figures. Check the balance before you use a new one.",
+};
+const MOST_NAMED = 5;
+
+export class Venue {
+  /** As in connection/api.js. */
+  api;
+  /** Loads the view again. */
+  refresh;
+
+  constructor(api, refresh) {
+    this.api = api;
+    this.refresh = refresh;
+  }
+
+  async read(target) {
+    return (await this.api.get(target)).document;
+  }
+
+  /** Sends each command once. Returns their reports. The `status` of each is `accepted`, `rejected` or `unknown`. */
+  async submit(commands) {
+    const reports = [];
+    for (let first = 0; first < commands.length; first += COMMANDS_PER_REQUEST) {
+      reports.push(...(await this.#send(commands.slice(first, first + COMMANDS_PER_REQUEST))));
+    }
+    this.refresh();
+    return reports;
+  }
+
+  /** Submits the commands, and tells their outcome in a notice. `done` is its title if all were accepted. */
+  async run(commands, done) {
+    const { kind, title, text } = outcomeOf(commands, await this.submit(commands), done);
+    toast(kind, title, text, { stays: kind !== "good" });
+  }
+
+  async #send(commands) {
+    // This finds a node that answers, and tells its time and the name to sign for.
+    const answer = await this.api.get("/v1/cluster").catch((error) => ({ error }));
+    if (answer.error !== undefined) {
+      const detail = answer.error instanceof Refused ? answer.error.message : "No node answers, so nothing was sent.";
+      return commands.map(() => ({ status: "rejected", detail }));
+    }
+    try {
+      const body = toJson(commands.map((command) => new Delivery(command, clusterClock.now()).command));
+      return (await this.api.post(answer.node, TARGET, body)).map((report) => (report.status === "pending" ? UNKNOWN : report));
+    } catch (error) {
+      return commands.map(() => (isNotTaken(error) ? { status: "rejected", reason: error.code, detail: error.message } : UNKNOWN));
+    }
+  }
+}
+
+/** `replayed` means that the browser has sent the request a second time, and the first one was taken. */
+function isNotTaken(error) {
+  if (!(error instanceof Refused) || error.code === "replayed" || error.code === "unknown") return false;
+  return error.status < 500 || error.code === "storage_full" || TRY_AGAIN_CODES.has(error.code);
+}
+
+/** {isDone, isInDoubt, kind, title, text} of the reports of `submit`. `kind` is that of a notice. */
+export function outcomeOf(commands, reports, done) {
+  const failed = reports.flatMap((report, index) => (report.status === "accepted" ? [] : [{ ...report, symbol: commands[index].symbol }]));
+  if (failed.length === 0) {
+    const warnings = [...new Set(reports.flatMap(({ warning }) => warning?.split("\n") ?? []))].map((line) => `Warning: ${line}.`);
+    const isRepeat = reports.every(({ events }) => events.some((event) => event.duplicate));
+    const text = [...(isRepeat ? ["It was executed before, and counts once."] : []), ...warnings].join(" ");
+    return { isDone: true, isInDoubt: false, kind: warnings.length === 0 ? "good" : "wait", title: done, text };
+  }
+  const isInDoubt = failed.some(({ status }) => status === "unknown");
+  const why = ({ reason, detail }) => REASONS[reason] ?? (detail ? sentence(detail) : inWords(reason));
+  const lines = failed.slice(0, MOST_NAMED).map((each) => (commands.length === 1 ? why(each) : `${each.symbol}: ${why(each)}`));
+  if (failed.length > MOST_NAMED) lines.push(`And ${failed.length - MOST_NAMED} more.`);
+  const accepted = reports.length - failed.length;
+  if (accepted > 0) lines.unshift(`Done for ${accepted} of ${reports.length}.`);
+  const title = isInDoubt ? "Outcome unknown" : accepted > 0 ? "Partly done" : "Not done";
+  return { isDone: false, isInDoubt, kind: isInDoubt ? "wait" : "bad", title, text: lines.join(" ") };
+}

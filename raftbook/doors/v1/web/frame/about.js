@@ -1,0 +1,38 @@
+// The line below the top bar: the title of the market, the range or the result of a contract, the position, and the next step.
+
+import { clusterClock } from "../basics/cluster_clock.js";
+import { byId, setText } from "../basics/dom.js";
+import { grouped, showCountdown } from "../basics/format.js";
+import { stepInWords } from "../basics/reasons.js";
+import { shorter } from "../trading/funds.js";
+
+/** `positions` as in trading/funds.js, or null. */
+export function showAbout(instrument, book, positions) {
+  const { nextStep: step, status } = instrument;
+  const texts = {
+    title: instrument.title ?? "",
+    terms: termsText(instrument, book.settlementPrice),
+    position: instrument.isContract ? positionText(instrument, positions) : "",
+    step: step === null || status === "ended" ? "" : `${stepInWords(step, status)} ${showCountdown(step.time, clusterClock.now())}`,
+  };
+  for (const [name, text] of Object.entries(texts)) setText(byId(`about-${name}`), text);
+  byId("about").hidden = Object.values(texts).every((text) => text === "");
+}
+
+function termsText(instrument, result) {
+  if (!instrument.isContract) return "";
+  const show = (units) => instrument.withQuote(instrument.showPrice(units));
+  if (result !== null) {
+    const answer = !instrument.isQuestion ? "" : result === instrument.width ? ": Yes" : result === 0n ? ": No" : "";
+    return `Settled at ${show(result)}${answer}`;
+  }
+  if (instrument.status === "ended") return "Waiting for the result";
+  return instrument.isQuestion ? `The right answer pays ${show(instrument.width)}` : `Settles from ${instrument.showPrice(0n)} to ${show(instrument.width)}`;
+}
+
+function positionText(instrument, positions) {
+  if (positions === null || positions.position === null) return positions?.problem ?? "";
+  const held = positions.of(instrument.symbol);
+  if (held === undefined) return "No position";
+  return `Position: ${instrument.showPosition(held.quantity)}, profit ${instrument.withQuote(shorter(grouped(held.profit)))}`;
+}

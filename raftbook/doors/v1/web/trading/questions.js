@@ -1,0 +1,22 @@
+// No in a question with yes or no. There is one book, with the prices of Yes: to buy No at 0.30 is to sell at 0.70. So the ticket
+// works on a mirror of the book, in which No is bought like anything else, and mirrors the order back before it sends it.
+
+import { LocalBook } from "../market/book.js";
+
+/** The book with the prices of No. Its asks are the bids for Yes. */
+export function mirroredBook(book, instrument) {
+  const mirror = new LocalBook(instrument);
+  for (const [from, to] of [[book.bids, mirror.asks], [book.asks, mirror.bids]]) {
+    for (const price of from.prices) to.set(instrument.width - price, from.quantities.get(price));
+  }
+  mirror.status = book.status;
+  mirror.lastPrice = book.lastPrice === null ? null : instrument.width - book.lastPrice;
+  return mirror;
+}
+
+/** The same order on the other side of the mirror. */
+export function mirroredOrder(order, instrument) {
+  const mirrored = { ...order, side: order.side === "buy" ? "sell" : "buy" };
+  for (const name of ["price", "stop_price"]) if (order[name] !== undefined) mirrored[name] = instrument.otherPrice(order[name]);
+  return mirrored;
+}
