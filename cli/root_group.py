@@ -80,7 +80,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
             ("submit", "cancel", "cancel-all", "cancel-after", "replace", "orders"),
             Place("cli.commands.trading.orders"),
         ),
-        "fills": Place("cli.commands.trading.history"),
+        **dict.fromkeys(("fills", "settlements"), Place("cli.commands.trading.history")),
         "balances": Place("cli.commands.trading.money"),
     },
     "Follow the market": {

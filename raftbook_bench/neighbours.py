@@ -5,12 +5,16 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 import httpx
 
 from raftbook.client.arguments import as_document
+from raftbook.vocabulary.commands import AddAsset, AddInstrument, Command, Deposit, NewOrder, SetStatus
+from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce, TradingStatus
 from raftbook_bench.kit.load import WebSocket, client_frame, http_request
 from raftbook_bench.kit.measurement import (
     Bench,
@@ -29,6 +33,7 @@ ABREAST: Final = 8
 """Reads and subscriptions at a time."""
 ORDERS: Final = "/v1/orders?account=large"
 SMALL: Final = {"symbol": "ACME", "account": "small", "side": "buy", "price": "100", "quantity": "1"}
+PAYOUT: Final = "the payout of a contract"
 
 Large = tuple[str, str, Any]
 """Method (SUBSCRIBE over a WebSocket), path or channel, document."""
@@ -52,6 +57,18 @@ def large_requests(resting: int, origin: str = "") -> dict[str, Large]:
     }
 
 
+def held_contract(holders: int) -> Iterator[Command]:
+    """So many accounts spend all their money on one unit of RAIN, long or short. Then trading is halted."""
+    half, one = Number(5, 1), Number(1, 0)
+    yield AddAsset("USD", 2)
+    yield AddInstrument("RAIN", 2, 0, Number(1, 2), one, quote_asset="USD", floor_price=Number(0, 0), cap_price=one)
+    for number in range(holders):
+        side = Side.SELL if number % 2 else Side.BUY
+        yield Deposit(f"h{number}", "USD", half, "stake")
+        yield NewOrder("RAIN", f"h{number}", "o", side, OrderType.LIMIT, TimeInForce.GTC, half, one)
+    yield SetStatus("RAIN", TradingStatus.HALTED)
+
+
 async def measure_neighbours(bench: Bench) -> list[Measurement]:
     """One kind of large request after the other, on one cluster."""
     resting = min(RESTING_ORDERS, bench.resting_orders)
@@ -67,11 +84,33 @@ async def measure_neighbours(bench: Bench) -> list[Measurement]:
                     f"{resting:,} orders in one book. {large[0]} {large[1]}, {ABREAST} times at once if it only reads, "
                     "while another client sends an order and a read again and again. Work: processor time of the node"
                 )
-                measured.append(Measurement(name, how, await _measure(http, node, large)))
+                figures = await _measure(http, node, partial(_send_abreast, node.address, large))
+                measured.append(Measurement(name, how, figures))
+            bench.announce(PAYOUT)
+            holders = bench.resting_orders // 2 * 2
+            await fill(url, held_contract(holders))
+            how = (
+                f"A contract with {holders:,} holders is settled and paid, while another client sends an order for "
+                "another instrument and a read again and again. Work: processor time of the node"
+            )
+            measured.append(Measurement(PAYOUT, how, await _measure(http, node, partial(_pay_out, http, holders))))
     return measured
 
 
-async def _measure(http: httpx.AsyncClient, node: Node, large: Large) -> dict[str, float]:
+async def _pay_out(http: httpx.AsyncClient, holders: int) -> None:
+    """Returns when the last holder has its money."""
+    answer = await http.post("/v1/commands", json=[{"op": "settle", "symbol": "RAIN", "price": "0.5"}])
+    if answer.is_error or answer.json()[0]["status"] != "accepted":
+        raise BenchmarkFailedError(f"the settlement was answered with {answer.text}")
+    while not (await http.get(f"/v1/balances?account=h{holders - 1}")).raise_for_status().json():
+        await asyncio.sleep(0.02)
+
+
+async def _send_abreast(address: str, large: Large) -> None:
+    await asyncio.gather(*(_send(address, *large) for _ in range(ABREAST if large[0] in ("GET", "SUBSCRIBE") else 1)))
+
+
+async def _measure(http: httpx.AsyncClient, node: Node, large: Callable[[], Awaitable[None]]) -> dict[str, float]:
     ended = asyncio.Event()
 
     async def repeat(method: str, path: str, document: object = None) -> list[tuple[float, float, bool]]:
@@ -89,9 +128,7 @@ async def _measure(http: httpx.AsyncClient, node: Node, large: Large) -> dict[st
         ordering = tasks.create_task(repeat("POST", "/v1/orders", {**SMALL, "time_in_force": "ioc"}))
         await asyncio.sleep(0.2)
         began_at = time.perf_counter()
-        await asyncio.gather(
-            *(_send(node.address, *large) for _ in range(ABREAST if large[0] in ("GET", "SUBSCRIBE") else 1))
-        )
+        await large()
         took_s = time.perf_counter() - began_at
         ended.set()
     reads, orders = reading.result(), ordering.result()

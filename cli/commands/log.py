@@ -138,8 +138,8 @@ def audit(
 ) -> None:
     """Follows the money through the log: what came in, what went out, and what every account has.
 
-    It adds up what the events say, and compares this with the balances after each entry. If they differ, or if an
-    account had less than nothing free, the exit code is 1.
+    It adds up what the events say, and compares this with the balances and the collateral after each entry. If they
+    differ, or if an account had less than nothing free, the exit code is 1.
     """
     from raftbook.offline import Audit, audit_to_json, movement_to_json
 
@@ -294,7 +294,8 @@ def state_table(state: Json) -> Table:
 def movement_line(movement: Json) -> str:
     """`2026-…  alice  -200.00 USD  798.50  trade 1 of ACME`."""
     of_trade = f"{movement['cause']} {movement.get('trade_id')} of {movement.get('symbol')}"
-    cause = of_trade if "trade_id" in movement else f"{movement['cause']} {movement['reference']}"
+    name = movement.get("reference") or f"of {movement['symbol']}"
+    cause = of_trade if "trade_id" in movement else f"{movement['cause']} {name}"
     amounts = f"{movement['amount']:>16}  {movement['balance']:>16} {movement['asset']}"
     return f"{utc_time(movement['timestamp'])}  {movement['account']:<16}  {amounts:<40}  {cause}"
 
@@ -305,6 +306,7 @@ AUDITED: Final = (
     Column("+ deposits", "deposits", right=True),
     Column("- withdrawals", "withdrawals", right=True),
     Column("= balances", "balances", right=True),
+    Column("+ collateral", "collateral", right=True, rare=True),
     Column("fees", "fees", right=True, rank=2),
 )
 

@@ -116,6 +116,11 @@ def event_line(event: Json) -> str:
             f"maker {_party(event, 'maker')}, taker {_party(event, 'taker')} ({event['taker_side']})"
             f"{', in the auction' if event.get('auction') else ''}"
         )
+    if event.get("event") == "position_settled":
+        return (
+            f"{place}{kind} {event['symbol']} {event['quantity']} @ {event['price']}: {event['account']} got "
+            f"{event['amount']} {event['asset']}, profit {event['profit']}"
+        )
     if event.get("imbalance_quantity") is not None:
         return f"{place}{kind} {event['symbol']} {auction_words(event)}"
     if event.get("session_id") is not None:
@@ -234,8 +239,11 @@ def feed_line(message: Json) -> str:
     parts += [f"trade {trade['quantity']} @ {trade['price']} ({trade['taker_side']})" for trade in trades]
     parts += [event_line(event) for event in message.get("events", ())]
     parts += [f"{one['balance']} {one['asset']}, {one['free']} free" for one in message.get("balances", ())]
+    parts += [f"{one['quantity']} {one['symbol']}, profit {one['profit']}" for one in message.get("positions", ())]
     if message.get("status") is not None:
         parts.append(str(message["status"]))
+    if message.get("settlement_price") is not None:
+        parts.append(f"settled at {message['settlement_price']}")
     return f"{words}: {', '.join(parts)}" if parts else words
 
 
@@ -252,6 +260,16 @@ FILLS: Final = (
     Column("", "liquidity", rank=2),
     Column("order", "order_id", right=True, rank=1),
     Column("client order id", "client_order_id", rank=3),
+)
+SETTLEMENTS: Final = (
+    Column("time (UTC)", "timestamp", rank=2),
+    Column("account", "account"),
+    Column("symbol", "symbol"),
+    Column("position", "quantity", right=True),
+    Column("price", "price", right=True, rank=1),
+    Column("got", "amount", right=True),
+    Column("profit", "profit", right=True),
+    Column("in", "asset", rank=1),
 )
 TRADES: Final = (
     Column("trade id", "trade_id", right=True, rank=3),

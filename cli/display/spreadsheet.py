@@ -39,7 +39,7 @@ TRADE_COLUMNS: Final = (
 )
 FILL_COLUMNS: Final = (
     *("trade_id", "timestamp", "account", "symbol", "side", "price", "quantity", "fee", "liquidity", "order_id"),
-    *("client_order_id", "closes_order", "auction", "log_index", "fee_asset"),
+    *("client_order_id", "closes_order", "auction", "log_index", "fee_asset", "closed_quantity"),
 )
 ENDED_ORDER_COLUMNS: Final = (
     *(*_FIRST_ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason"),
@@ -49,6 +49,17 @@ TRANSFER_COLUMNS: Final = ("timestamp", "op", "account", "to_account", "asset", 
 LEDGER_COLUMNS: Final = (
     *("timestamp", "account", "asset", "amount", "balance", "cause", "trade_id", "symbol", "order_id", "reference"),
     *("other_account", "log_index"),
+)
+SETTLEMENT_COLUMNS: Final = (
+    "timestamp",
+    "account",
+    "symbol",
+    "quantity",
+    "price",
+    "asset",
+    "amount",
+    "profit",
+    "log_index",
 )
 BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit", "free")
 
@@ -147,6 +158,7 @@ COLUMNS: Final = {
     "trades": TRADE_COLUMNS,
     "transfers": TRANSFER_COLUMNS,
     "ledger": LEDGER_COLUMNS,
+    "settlements": SETTLEMENT_COLUMNS,
 }
 _ROWS_PER_GROUP: Final = 100_000
 _ENDINGS: Final = {**{f".{member}": member for member in Format}, ".ndjson": Format.JSONL, ".pq": Format.PARQUET}
@@ -244,6 +256,7 @@ def _parquet(path: Path, what: str) -> Iterator[Callable[[Json], object]]:
         "trades": answers.Trade,
         "transfers": answers.TransferDone,
         "ledger": answers.LedgerLine,
+        "settlements": answers.PositionSettled,
     }
 
     def type_of(name: str, hint: Any) -> Any:

@@ -35,6 +35,7 @@ STYLES: Final = {
     "halted": "yellow",
     "pending": "yellow",
     "closed": "red",
+    "ended": "red",
     "leader": "bold green",
     "candidate": "yellow",
 }

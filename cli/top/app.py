@@ -376,11 +376,13 @@ def _spread(market: Json) -> Cell:
 
 
 def _change(market: Json) -> Cell:
-    """The price change of the day, in percent."""
+    """The price change of the day, in percent. From a price of zero or less, it is the difference."""
     if "day" not in market:
         return ""
-    change = (Decimal(market["day"]["close"]) / Decimal(market["day"]["open"]) - 1) * 100
-    return f"{change:+.2f} %", BID_STYLE if change > 0 else ASK_STYLE if change < 0 else DIM_STYLE
+    opened = Decimal(market["day"]["open"])
+    change = Decimal(market["day"]["close"]) - opened
+    text = f"{change / opened * 100:+.2f} %" if opened > 0 else f"{change:+f}"
+    return text, BID_STYLE if change > 0 else ASK_STYLE if change < 0 else DIM_STYLE
 
 
 MARKET_COLUMNS: Final = (

@@ -408,6 +408,7 @@ class SyncClient(Blocking[RaftbookClient]):
     candles = blocking(RaftbookClient.candles)
     fills = blocking(RaftbookClient.fills)
     ledger = blocking(RaftbookClient.ledger)
+    settlements = blocking(RaftbookClient.settlements)
     history = made_from(RaftbookClient.history, Runner.iterate)
     instruments = blocking(RaftbookClient.instruments)
     account = blocking(RaftbookClient.account)
@@ -427,6 +428,7 @@ class SyncClient(Blocking[RaftbookClient]):
     feed = made_from(RaftbookClient.feed, SyncFeed)
     own_orders = made_from(RaftbookClient.own_orders, SyncFeed)
     own_balances = made_from(RaftbookClient.own_balances, SyncFeed)
+    own_positions = made_from(RaftbookClient.own_positions, SyncFeed)
     local_book = made_from(RaftbookClient.local_book, SyncBook)
     session = made_from(RaftbookClient.session, SyncSession)
 

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
         Candles,
         Changes,
         Cluster,
+        Event,
         Fill,
         FixSession,
         Instrument,
@@ -578,9 +579,27 @@ class RaftbookClient:
         names = given(account=account, asset=asset)
         return documents_of(await self._read("/v1/ledger", read, **names, **period, limit=_text(limit)))
 
+    async def settlements(
+        self,
+        *,
+        account: str | None = None,
+        symbol: str | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+        limit: int = 100,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Event]:
+        """Returns what accounts got when contracts were settled, newest first, at most `limit`.
+
+        Each is an event `position_settled`. The times are as in `fills`. For more, use `history`.
+        """
+        period = times(from_time=from_time, to_time=to_time)
+        names = given(account=account, symbol=symbol)
+        return documents_of(await self._read("/v1/settlements", read, **names, **period, limit=_text(limit)))
+
     async def history(
         self,
-        what: Literal["fills", "orders", "trades", "transfers", "ledger"],
+        what: Literal["fills", "orders", "trades", "transfers", "ledger", "settlements"],
         *,
         account: str | None = None,
         symbol: str | None = None,
@@ -588,7 +607,7 @@ class RaftbookClient:
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
     ) -> AsyncIterator[Table[Any]]:
-        """Yields pages of the whole history, oldest first: fills, ended orders, trades, transfers or a ledger.
+        """Yields pages of the whole history, oldest first. The `orders` are those that have ended.
 
         `asset` is only for a ledger. `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if
         something may be missing.
@@ -730,6 +749,13 @@ class RaftbookClient:
     ) -> Feed:
         """Returns the balances of an account whenever they change. Each message has all of them."""
         subscription = {"channel": "balances", **texts(account=account), **_every(interval_ms)}
+        return Feed(self._streams(), subscription, reconnect_timeout_s=reconnect_timeout_s)
+
+    def own_positions(
+        self, account: str, *, interval_ms: int | None = None, reconnect_timeout_s: float = RECONNECT_TIMEOUT_S
+    ) -> Feed:
+        """Returns the positions of an account whenever they or their values change. Each message has all of them."""
+        subscription = {"channel": "positions", **texts(account=account), **_every(interval_ms)}
         return Feed(self._streams(), subscription, reconnect_timeout_s=reconnect_timeout_s)
 
     def local_book(self, symbol: str, *, level: Literal[2, 3] = 2, interval_ms: int | None = None) -> LiveBook:

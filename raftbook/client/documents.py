@@ -40,10 +40,10 @@ class FeedMessage(TypedDict, total=False):
     """A message of a feed. `channel`, `type` and `sequence` are always present.
 
     A `snapshot` replaces everything before it. An `update` holds what changed; without further fields, nothing changed
-    at that sequence. `sequence` counts the events of the symbol. For own orders and balances it is the log index.
+    at that sequence. `sequence` counts the events of the symbol. For the feeds of an account it is the log index.
     """
 
-    channel: Literal["book", "l3", "trades", "orders", "balances"]
+    channel: Literal["book", "l3", "trades", "orders", "balances", "positions"]
     type: Literal["snapshot", "update"]
     symbol: str
     account: str
@@ -55,6 +55,7 @@ class FeedMessage(TypedDict, total=False):
     indication: Indication | None
     instrument: Instrument
     last_price: str | None
+    settlement_price: str
     bids: list[list[str]] | list[BookOrder]
     asks: list[list[str]] | list[BookOrder]
     trades: list[Trade]
@@ -62,6 +63,7 @@ class FeedMessage(TypedDict, total=False):
     orders: list[OrderChange] | list[Order]
     events: list[Event]
     balances: list[Balance]
+    positions: list[Position]
     # Of a trade.
     trade_id: int
     previous_trade_id: int
@@ -240,6 +242,8 @@ class Trade(TypedDict):
     taker_fee: NotRequired[str]
     maker_fee_asset: NotRequired[str]
     taker_fee_asset: NotRequired[str]
+    maker_closed_quantity: NotRequired[str]
+    taker_closed_quantity: NotRequired[str]
     previous_trade_id: NotRequired[int]
 
 
@@ -247,6 +251,7 @@ class Fill(TypedDict):
     """One side of a trade: what an order traded, as its owner sees it.
 
     `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
+    In a contract, `closed_quantity` is how much of the account's position the fill has closed.
     """
 
     trade_id: int
@@ -264,14 +269,16 @@ class Fill(TypedDict):
     fee_asset: NotRequired[str]
     auction: NotRequired[bool]
     closes_order: NotRequired[bool]
+    closed_quantity: NotRequired[str]
 
 
 class LedgerLine(TypedDict):
     """An account got `amount` of an asset, or paid it if that is negative. Afterwards it had `balance`.
 
     `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
-    `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. The other
-    causes have a `reference`, and a `transfer` has the `other_account`.
+    `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. A
+    `settlement` has the `symbol` of its contract. The other causes have a `reference`, and a `transfer` has the
+    `other_account`.
     """
 
     log_index: int
@@ -280,7 +287,7 @@ class LedgerLine(TypedDict):
     asset: str
     amount: str
     balance: str | None
-    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer"]
+    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer", "settlement"]
     trade_id: NotRequired[int]
     symbol: NotRequired[str]
     order_id: NotRequired[int]
@@ -737,6 +744,8 @@ class Event(TypedDict, total=False):
     taker_fee: str
     maker_fee_asset: str
     taker_fee_asset: str
+    maker_closed_quantity: str
+    taker_closed_quantity: str
     canceled_count: int
     price_decimals: int
     quantity_decimals: int

@@ -280,7 +280,7 @@ class Continuity:
     | book, l3 | its `first_sequence` (`sequence` if it has none) is one more than the last `sequence` |
     | trades | its `previous_trade_id` (none before the symbol's first trade) is the `trade_id` of the last trade |
     | orders | its `sequence`, a log index, is higher than the last; entries about other accounts are left out |
-    | balances | always: each message is a snapshot |
+    | balances, positions | always: each message is a snapshot |
 
     Pure.
     """

@@ -136,13 +136,13 @@ async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[C
 
 
 async def last_change(reads: Reads, account: str) -> int:
-    """When an order, a trade or a transfer of the account last happened, up to now. Raises NotReadyError."""
+    """When the last order, trade, transfer or payout of the account happened. Raises NotReadyError."""
     exchange = reads.state.exchange
     now, live = exchange.time, exchange.registry.open_orders(account)
     # The others were accepted before the last one, and their trades are among those of the account.
     orders = [order.state() for order in live if order.entered is not None or order is live[-1]]
     times = [min(now, known.changed_at) for known in await known_orders(reads, orders)]
-    for what in ("fills", "orders", "transfers"):
+    for what in ("fills", "orders", "transfers", "settlements"):
         question = Find(what, 1, (account,), to_time=now + 1, newest_first=True)
         times += [place_of(answer.item).timestamp for answer in await _answers(reads, question)]
     return max(times, default=0)

@@ -17,6 +17,7 @@ from raftbook.vocabulary.events import (
     AccountEvent,
     AssetEvent,
     AuctionEvent,
+    BookCleared,
     Event,
     FeesEvent,
     InstrumentEvent,
@@ -24,8 +25,11 @@ from raftbook.vocabulary.events import (
     MassCanceled,
     NodeEvent,
     OrderEvent,
+    PositionEvent,
     Rejection,
+    ScheduleEvent,
     SessionEvent,
+    SettlementEvent,
     Ticked,
     Trade,
     TransferEvent,
@@ -33,8 +37,22 @@ from raftbook.vocabulary.events import (
 from raftbook.vocabulary.records import Instrument
 
 _Event = TypeVar("_Event", bound=Event)
-_MAKER: Final = dict.fromkeys(("maker_account", "maker_client_order_id", "maker_fee", "maker_fee_asset"))
-_TAKER: Final = dict.fromkeys(("taker_account", "taker_client_order_id", "taker_fee", "taker_fee_asset"))
+_PRIVATE: Final = ("account", "client_order_id", "fee", "fee_asset", "closed_quantity")
+_MAKER: Final = {f"maker_{name}": None for name in _PRIVATE}
+_TAKER: Final = {f"taker_{name}": None for name in _PRIVATE}
+_PUBLIC: Final = (
+    Trade,
+    InstrumentEvent,
+    AuctionEvent,
+    ScheduleEvent,
+    SettlementEvent,
+    BookCleared,
+    Ticked,
+    LevelEvent,
+    NodeEvent,
+    AssetEvent,
+)
+_ABOUT_ORDERS: Final = (OrderEvent, Trade, MassCanceled)
 
 
 def accounts_of(event: Event) -> tuple[str, ...]:
@@ -44,7 +62,7 @@ def accounts_of(event: Event) -> tuple[str, ...]:
         maker, taker = event.maker_account, event.taker_account
         return (maker,) if maker == taker else (maker, taker)
     account = None
-    if isinstance(event, MassCanceled | TransferEvent | FeesEvent):
+    if isinstance(event, MassCanceled | TransferEvent | FeesEvent | PositionEvent):
         account = event.account
     elif isinstance(event, AccountEvent):
         account = event.account.account
@@ -59,11 +77,11 @@ def is_public(event: Event) -> bool:
     """Whether everybody may see the event. Of a trade, that is only what `without_others` leaves."""
     if isinstance(event, FeesEvent | Rejection):
         return not accounts_of(event)
-    return isinstance(event, Trade | InstrumentEvent | AuctionEvent | Ticked | LevelEvent | NodeEvent | AssetEvent)
+    return isinstance(event, _PUBLIC)
 
 
 def without_others(event: _Event, is_own: Callable[[str], bool]) -> _Event:
-    """The event. In a trade, the account, client order id and fee of each side that is another's become None.
+    """The event. In a trade, the private fields of each side that is another's become None.
 
     JSON leaves such fields out.
     """
@@ -85,14 +103,16 @@ def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
 def _is_about_orders(event: Event) -> bool:
     if isinstance(event, Rejection):
         return isinstance(event.command, NewOrder | NewList | CancelOrder | CancelAll | ReplaceOrder)
-    return isinstance(event, OrderEvent | Trade | MassCanceled)
+    return isinstance(event, _ABOUT_ORDERS)
 
 
 def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instrument]) -> set[str | None]:
     """The accounts whose balances may have changed. O(events)."""
     found: set[str | None] = set()
     for event in events:
-        if isinstance(event, TransferEvent):
+        if isinstance(event, PositionEvent):
+            found.add(event.account)
+        elif isinstance(event, TransferEvent):
             found |= {event.account, event.to_account}
         elif isinstance(event, AccountEvent):
             found.add(event.account.account)

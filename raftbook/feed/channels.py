@@ -21,6 +21,7 @@ from raftbook.json_format.market import (
     BOOK,
     LEVEL3,
     ORDERS,
+    POSITIONS,
     TRADES,
     bare_update_to_json,
     book_snapshot_to_json,
@@ -196,5 +197,36 @@ class AccountBalances(NamedTuple):
         return [self.snapshot(feed).message] if has_changed else []
 
 
-Channel = MarketChannel | AccountOrders | AccountBalances
+class AccountPositions(NamedTuple):
+    """What one account holds of contracts. As with its balances, each message is a snapshot at a log index."""
+
+    account: str
+    symbol: None = None
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (POSITIONS, self.account)
+
+    def names(self) -> Json:
+        return {"channel": POSITIONS, "account": self.account}
+
+    def head(self, feed: Feed) -> int:
+        return feed.index
+
+    def snapshot(self, feed: Feed) -> Snapshot:
+        """O(instruments)."""
+        place: Message = {"type": "snapshot", "sequence": feed.index, "timestamp": feed.exchange.time}
+        positions = [record_to_json(position) for position in feed.exchange.positions(self.account)]
+        return Snapshot({**self.names(), **place, "positions": positions})
+
+    def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
+        """The positions as they are, if they may have changed after `index`; None if `index` is not held."""
+        entries = feed.entries_after(index)
+        if entries is None:
+            return None
+        has_changed = any(entry.may_change_positions(self.account, feed.exchange) for entry in entries)
+        return [self.snapshot(feed).message] if has_changed else []
+
+
+Channel = MarketChannel | AccountOrders | AccountBalances | AccountPositions
 """One thing that can be subscribed to; equal ones have equal `key`s."""

@@ -12,8 +12,9 @@ from collections.abc import Iterator, Mapping
 from raftbook.engine.exchange import Exchange
 from raftbook.feed.accounts import accounts_with_money, events_by_account
 from raftbook.feed.symbol_feed import FeedUpdate, SymbolFeed
+from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_events, decode_trade
-from raftbook.vocabulary.events import Event, Trade
+from raftbook.vocabulary.events import Event, PositionEvent, Trade
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.records import Instrument
 
@@ -21,7 +22,7 @@ from raftbook.vocabulary.records import Instrument
 class FeedEntry:
     """One applied entry: its events, which are decoded when needed, and the symbols that it touched."""
 
-    __slots__ = ("_by_account", "_events", "_result", "_with_money", "index", "size", "symbols", "timestamp")
+    __slots__ = ("_by_account", "_events", "_paid", "_result", "_with_money", "index", "size", "symbols", "timestamp")
 
     def __init__(self, result: EntryResult) -> None:
         self.index = result.log_index
@@ -33,6 +34,7 @@ class FeedEntry:
         self._events: tuple[Event, ...] | None = None
         self._by_account: dict[str, list[Event]] | None = None
         self._with_money: set[str | None] | None = None
+        self._paid: dict[str, list[str]] | None = None
 
     @property
     def events(self) -> tuple[Event, ...]:
@@ -53,6 +55,24 @@ class FeedEntry:
         if self._with_money is None:
             self._with_money = accounts_with_money(self.events, instruments)
         return account in self._with_money
+
+    @property
+    def paid(self) -> dict[str, list[str]]:
+        """By account, the asset of each of its positions that the entry has settled. O(events) the first time."""
+        if self._paid is None:
+            self._paid = {}
+            for event in self.events:
+                if isinstance(event, PositionEvent):
+                    self._paid.setdefault(event.account, []).append(event.asset)
+        return self._paid
+
+    def may_change_positions(self, account: str, exchange: Exchange) -> bool:
+        """Any trade in a contract, and its settlement, change the value of all its positions. O(symbols touched)."""
+        for touched in self._result.touched:
+            contract = exchange.books[touched.symbol].listing.contract
+            if contract is not None and (touched.trades or touched.phase == ENDED) and account in contract.positions:
+                return True
+        return account in self.paid
 
 
 class Feed:

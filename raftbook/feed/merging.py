@@ -15,7 +15,7 @@ def merged(updates: Sequence[MarketUpdate]) -> MarketUpdate:
     first, last = updates[0], updates[-1]
     changed: dict[str, object] = {}
     for update in updates:
-        for name in ("instrument", "status", "indication"):
+        for name in ("instrument", "status", "indication", "settlement_price"):
             value = getattr(update, name)
             if value is not None:
                 changed[name] = value

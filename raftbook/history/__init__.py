@@ -1,4 +1,4 @@
-"""The history of an exchange: trades, fills, ended orders, transfers and candles, for as long as there is room.
+"""The history of an exchange: trades, fills, ended orders, transfers, payouts and candles, while there is room.
 
 A node hands the events of its log to a process of its own (process.py), which keeps them in an SQLite database and
 answers questions. The database is derived from the log. It always has what happened up to one log index, so nodes that

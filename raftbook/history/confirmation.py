@@ -6,7 +6,8 @@ come from another cluster. Two things show that it is right up to a log index:
 - A *mark*. The file notes the digest at each snapshot, and the node knows that of the snapshot that it started from.
 - A *witness*: an item of this log that the file has too. An item has the time of its entry in nanoseconds. Two logs
   that have the same entry also have the same entries before it. Witnesses come from the entries that the node applies,
-  from the trades and transfers in its state, and from the histories of other nodes.
+  from the trades and transfers in its state, and from the histories of other nodes. An item of a schedule's step is no
+  witness: it has the time of the schedule, so a restored log can have the same item after other entries.
 
 What follows the newest mark or witness is dropped. If the log reaches back to that point, nothing that is right gets
 lost, because the node sends it again.
@@ -14,12 +15,24 @@ lost, because the node sends it again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 
 from raftbook.history.items import place_of
 from raftbook.history.messages import Evidence, Found, Missing, Told, Witness
 from raftbook.history.store import Store
+from raftbook.vocabulary.codes import TRADE
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of
+from raftbook.vocabulary.types import SECOND_NS
+
+
+def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Witness]:
+    """Items do not say whether a step caused them. But steps come at whole seconds, or they uncross an auction."""
+    for item in items:
+        time = place_of(item).timestamp
+        if not may_have_steps or (time % SECOND_NS and not (kind_of(item) == TRADE and decode_trade(item).auction)):
+            yield Witness(time, item)
 
 
 @dataclass
@@ -39,15 +52,18 @@ class Doubt:
     def told(self, store: Store, told: Told) -> None:
         """The first item that the node applies shows whether the file is right where the log begins."""
         self._has_log = told.index > 0
-        if not self._has_seen_item and (items := told.items()):
+        if self._has_seen_item:
+            return
+        for first in islice(witnesses_in(told.items(), may_have_steps=told.has_changes), 1):
             self._has_seen_item = True
-            is_held = self._is_held(store, [_witness(items[0])])
-            self._is_refuted = not is_held and place_of(items[0]).log_index >= store.extent.complete_from
+            is_held = self._is_held(store, [first])
+            self._is_refuted = not is_held and place_of(first.part).log_index >= store.extent.complete_from
 
     def supplied(self, store: Store, items: list[bytes]) -> None:
         """Compare the file with another node's items at the log index where the file's items end."""
         self._has_asked_peers = True
-        self._is_held(store, map(_witness, items[:1]))
+        may_have_steps = self.evidence is not None and self.evidence.may_have_steps
+        self._is_held(store, islice(witnesses_in(items, may_have_steps=may_have_steps), 1))
 
     def weigh(self, store: Store, evidence: Evidence) -> None:
         marks = store.marks()
@@ -76,7 +92,3 @@ class Doubt:
         if last is not None and self._confirmed < last.log_index <= begins_at and not self._has_asked_peers:
             return Missing(last.log_index - 1, last.log_index, 0)
         return self._confirmed
-
-
-def _witness(item: bytes) -> Witness:
-    return Witness(place_of(item).timestamp, item)

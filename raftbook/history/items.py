@@ -10,6 +10,7 @@ the number of their kind.
 | `order_canceled` | an order ended, and was not filled; an order for an amount may have traded its whole quantity |
 | OrderFilled | an order ended with the trade before this item |
 | `transferred` | money came, left or moved |
+| `position_settled` | an account was paid for its position in a contract |
 | `[ACCEPTED, nil, order id, log index, time]` | from this id on, orders were accepted by this entry |
 | `order_replaced`, `order_triggered`, `order_activated` | an order changed |
 | PreventedMatch | two orders of one account met; it stands before the end of either |
@@ -26,9 +27,9 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from raftbook.vocabulary.codes import TRANSFERRED
+from raftbook.vocabulary.codes import POSITION_SETTLED, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
-from raftbook.vocabulary.events import Event, OrderEvent, OrderState, TransferEvent
+from raftbook.vocabulary.events import Event, OrderEvent, OrderState, PositionEvent, TransferEvent
 from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 
 ACCEPTED: Final = 126
@@ -38,7 +39,7 @@ CHANGES_LEVEL: Final = 4
 
 
 class Head(Struct, array_like=True, gc=False):
-    """How every item but a transfer begins. `number` is the third field, whatever it is."""
+    """How every item but a transfer and a payout begins. `number` is the third field, whatever it is."""
 
     kind: int
     symbol: str | None
@@ -112,7 +113,7 @@ class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
         return self.taker_quantity if order_id == self.taker_order_id else self.maker_quantity
 
 
-class _Transferred(Struct, array_like=True, gc=False):
+class _PaymentHead(Struct, array_like=True, gc=False):
     kind: int
     log_index: int
     timestamp: int
@@ -123,11 +124,12 @@ MARK_BEGINS: Final = encode_plain((ACCEPTED, None, 0, 0, 0))[:3]
 
 split_raw: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 head_of: Final = msgspec.msgpack.Decoder(Head).decode
-_transferred_of: Final = msgspec.msgpack.Decoder(_Transferred).decode
+_payment_head_of: Final = msgspec.msgpack.Decoder(_PaymentHead).decode
 ended_order_of: Final = msgspec.msgpack.Decoder(EndedOrder).decode
 decode_end: Final = msgspec.msgpack.Decoder(End).decode
 decode_end_id: Final = msgspec.msgpack.Decoder(_EndId).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
+decode_payout: Final = msgspec.msgpack.Decoder(PositionEvent).decode
 decode_order_event: Final = msgspec.msgpack.Decoder(OrderEvent).decode
 decode_match: Final = msgspec.msgpack.Decoder(PreventedMatch).decode
 
@@ -138,7 +140,7 @@ class Place(NamedTuple):
 
 
 def place_of(item: bytes) -> Place:
-    head = _transferred_of(item) if kind_of(item) == TRANSFERRED else head_of(item)
+    head = _payment_head_of(item) if kind_of(item) in (TRANSFERRED, POSITION_SETTLED) else head_of(item)
     return Place(head.log_index, head.timestamp)
 
 

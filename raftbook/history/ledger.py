@@ -22,13 +22,19 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from raftbook.history.conversion import large_blocks_with
-from raftbook.history.items import Place, decode_transfer
-from raftbook.history.money.movements import Change, buyers_fee_asset, changes_by_trade, changes_by_transfer
+from raftbook.history.items import Place, decode_payout, decode_transfer
+from raftbook.history.money.movements import (
+    Change,
+    buyers_fee_asset,
+    changes_by_payout,
+    changes_by_trade,
+    changes_by_transfer,
+)
 from raftbook.history.money.sums import COLLECTED, Sums, fine_units
-from raftbook.history.postings import SETTLED, TRANSFERS, add_money, name_key
+from raftbook.history.postings import PAYOUTS, SETTLED, TRANSFERS, add_money, name_key
 from raftbook.history.sections import Blocks, Wanted, add_stored_sums, blocks_with
 from raftbook.history.store import Reader, read_block, read_fresh
-from raftbook.vocabulary.codes import BUY, SELL, TRADE, TRANSFERRED
+from raftbook.vocabulary.codes import BUY, POSITION_SETTLED, SELL, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
@@ -49,9 +55,9 @@ class Holdings(Struct, frozen=True, array_like=True):
 
 
 class Line(NamedTuple):
-    """A trade and its fees have a `trade_id` and a `symbol`, and transfers a `reference`. `balance` is None if unknown.
+    """A trade and its fees have a `trade_id` and a `symbol`, a payout has a `symbol`, and a transfer a `reference`.
 
-    The line is number `position` of the account's lines in `block`.
+    `balance` is None if it is not known. The line is number `position` of the account's lines in `block`.
     """
 
     place: Place
@@ -75,7 +81,7 @@ class Ledger:
         """One of these occurs in each wanted item. Trades do not name their fee account."""
         traded = {name_key(one.symbol) for one in instruments if asset in (one.base_asset, one.quote_asset)}
         self._wanted = [
-            Wanted((account,), None if asset is None else traded, (SETTLED,)),
+            Wanted((account,), None if asset is None else traded, (SETTLED, PAYOUTS)),
             Wanted((account,), None if asset is None else {name_key(asset)}, (TRANSFERS,)),
         ]
         for side, symbols in (
@@ -118,6 +124,10 @@ class Ledger:
                 transfer = decode_transfer(item)
                 place, reference = Place(transfer.log_index, transfer.timestamp), transfer.reference
                 changes = changes_by_transfer(transfer)
+            elif kind == POSITION_SETTLED:
+                payout = decode_payout(item)
+                place, symbol = Place(payout.log_index, payout.timestamp), payout.symbol
+                changes = changes_by_payout(payout)
             else:
                 continue
             for change in changes:

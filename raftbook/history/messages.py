@@ -101,6 +101,8 @@ class Evidence(Struct, frozen=True, array_like=True, tag=6):
     beginnings: list[tuple[int, bytes]]
     witnesses: list[Witness]
     is_final: bool
+    may_have_steps: bool = False
+    """Whether schedules are in use."""
 
 
 class AgreedTime(Struct, frozen=True, array_like=True, tag=7):

@@ -5,7 +5,7 @@ a block, which is its position in its section (sections.py).
 
 | name of the row | key | class |
 |---|---|---|
-| an account, or ANYBODY | a hash of the symbol | TRADES, SETTLED, LISTS, or ended orders of one status and side |
+| an account or ANYBODY | a hash of the symbol | TRADES, SETTLED, LISTS, PAYOUTS, or ended orders by status and side |
 | the same | a hash of the asset | TRANSFERS |
 | COLLECTED | a hash of the symbol | the side that paid or got a fee |
 | `young_row` or `old_row` | the last bits of an order id | ORDER: fills, changes or the end of this order |
@@ -23,7 +23,8 @@ from zlib import crc32
 
 from librt.strings import BytesWriter, read_i32_le, write_i32_le
 
-from raftbook.history.items import ACCEPTED, PREVENTED, decode_match, decode_transfer, head_of
+from raftbook.history.items import ACCEPTED, PREVENTED, decode_match, decode_payout, decode_transfer, head_of
+from raftbook.history.money.movements import changes_by_payout, changes_by_transfer
 from raftbook.history.money.sums import COLLECTED, Sums
 from raftbook.history.selection import Fields, order_id_in
 from raftbook.vocabulary.codes import (
@@ -36,6 +37,7 @@ from raftbook.vocabulary.codes import (
     ORDER_FILLED,
     ORDER_REPLACED,
     ORDER_TRIGGERED,
+    POSITION_SETTLED,
     SELL,
     TRADE,
     TRANSFERRED,
@@ -63,7 +65,8 @@ TRADES: Final = 1
 TRANSFERS: Final = 2
 LISTS: Final = 3
 SETTLED: Final = 4
-"""Trades that were backed by money. TRADES are the others. The higher classes are those of ended orders."""
+"""Trades that were backed by money. TRADES are the others. Ended orders have the classes from 5 to 12."""
+PAYOUTS: Final = 15
 
 ANYBODY: Final = "*"
 YOUNG: Final = "!"
@@ -136,7 +139,7 @@ def orders_changed_by(item: bytes) -> list[int]:
 
 
 def add_money(sums: Sums, items: list[bytes]) -> None:
-    """Add the trades and transfers among these items."""
+    """Add the trades, transfers and payouts among these items."""
     fields = Fields()
     for item in items:
         kind: i64 = kind_of(item)
@@ -145,15 +148,17 @@ def add_money(sums: Sums, items: list[bytes]) -> None:
             if fields.is_settled:
                 _add_trade(sums, fields)
         elif kind == TRANSFERRED:
-            sums.add_transfer(decode_transfer(item))
+            sums.add_changes(changes_by_transfer(decode_transfer(item)))
+        elif kind == POSITION_SETTLED:
+            sums.add_changes(changes_by_payout(decode_payout(item)))
 
 
 def _add_trade(sums: Sums, trade: Fields) -> None:
     quantity: int = trade.quantity
     if trade.side == SELL:
         quantity = -quantity
-    sums.add_fill(trade.account, trade.symbol, quantity, trade.price, trade.fee)
-    sums.add_fill(trade.maker_account, trade.symbol, -quantity, trade.price, trade.maker_fee)
+    sums.add_fill(trade.account, trade.symbol, quantity, trade.price, trade.fee, trade.closed)
+    sums.add_fill(trade.maker_account, trade.symbol, -quantity, trade.price, trade.maker_fee, trade.maker_closed)
 
 
 @final
@@ -237,8 +242,8 @@ class Postings:
                 if row.ended != posting:
                     row.ended = posting
                     write_i32_le(row.postings, posting)
-            elif kind in (ORDER_ACCEPTED, TRANSFERRED):
-                posting = self._note_transfer(item, place) if kind == TRANSFERRED else self._note_list(item, place)
+            elif kind in (ORDER_ACCEPTED, TRANSFERRED, POSITION_SETTLED):
+                posting = self._note_list(item, place) if kind == ORDER_ACCEPTED else self._note_payment(item, place)
             else:
                 if kind == ACCEPTED and first_order_id is None:
                     first_order_id = head_of(item).number
@@ -267,10 +272,16 @@ class Postings:
             self._fees.add(bits | (BUY + SELL - side) << _PLACE_BITS)
         return bits | SETTLED << _PLACE_BITS
 
-    def _note_transfer(self, item: bytes, place: int) -> int:
-        """Returns the posting."""
+    def _note_payment(self, item: bytes, place: int) -> int:
+        """A transfer or a payout. Returns the posting."""
+        if kind_of(item) == POSITION_SETTLED:
+            payout = decode_payout(item)
+            self.sums.add_changes(changes_by_payout(payout))
+            posting = self._bits_of(payout.symbol) | PAYOUTS << _PLACE_BITS | place
+            self._note(payout.account, {posting})
+            return posting
         transfer = decode_transfer(item)
-        self.sums.add_transfer(transfer)
+        self.sums.add_changes(changes_by_transfer(transfer))
         posting = self._bits_of(transfer.asset) | TRANSFERS << _PLACE_BITS | place
         for account in {transfer.account, transfer.to_account or transfer.account}:
             self._note(account, {posting})

@@ -23,11 +23,21 @@ from msgspec import Struct
 
 from raftbook.history.conversion import large_blocks_with
 from raftbook.history.extent import Extent
-from raftbook.history.items import ACCEPTED, MARK_BEGINS, Place, decode_end, decode_transfer, head_of, place_of
+from raftbook.history.items import (
+    ACCEPTED,
+    MARK_BEGINS,
+    Place,
+    decode_end,
+    decode_payout,
+    decode_transfer,
+    head_of,
+    place_of,
+)
 from raftbook.history.ledger import Holdings, Ledger, Line
 from raftbook.history.postings import (
     ANYBODY,
     LISTS,
+    PAYOUTS,
     SETTLED,
     TRADES,
     TRANSFERS,
@@ -64,6 +74,7 @@ from raftbook.vocabulary.codes import (
     ORDER_ACCEPTED,
     ORDER_CANCELED,
     ORDER_FILLED,
+    POSITION_SETTLED,
     TRADE,
     TRANSFERRED,
 )
@@ -90,14 +101,14 @@ _LAST_MIDNIGHT: Final = MAX_INTEGER - MAX_INTEGER % DAY_NS
 
 
 class Find(Struct, frozen=True, array_like=True, tag="find"):
-    """Trades, fills, ended orders, transfers or lists that meet all conditions. None allows everything.
+    """Trades, fills, ended orders, transfers, settlements or lists that meet all conditions. None allows everything.
 
     One of `accounts` takes part. Their time is not before `from_time`, and before `to_time`. Of `order_id`, only what
     happened until it ended is found, and the oldest comes first. A list is found by its acceptance, whether it has
     ended or not. The answer is the `order_accepted` of its first order.
     """
 
-    what: Literal["trades", "fills", "orders", "transfers", "lists"]
+    what: Literal["trades", "fills", "orders", "transfers", "lists", "settlements"]
     limit: int
     accounts: tuple[str, ...] | None = None
     symbol: str | None = None
@@ -353,7 +364,7 @@ def _wanted(question: Find) -> Wanted:
     names = (ANYBODY,) if question.accounts is None else question.accounts
     if question.what == "transfers":
         return Wanted(names, None, (TRANSFERS,))
-    classes = [LISTS] if question.what == "lists" else [TRADES, SETTLED]
+    classes = {"lists": [LISTS], "settlements": [PAYOUTS]}.get(question.what, [TRADES, SETTLED])
     if question.what == "orders":
         statuses = _ENDED if question.statuses is None else question.statuses
         sides = Side if question.side is None else (question.side,)
@@ -520,6 +531,14 @@ def _transfers(items: list[bytes], question: Find) -> Iterator[_Found]:
                 yield _Found(Place(transfer.log_index, transfer.timestamp), item, 0)
 
 
+def _settlements(items: list[bytes], question: Find) -> Iterator[_Found]:
+    accounts = question.accounts
+    for item in of_kind(items, POSITION_SETTLED):
+        payout = decode_payout(item)
+        if (accounts is None or payout.account in accounts) and question.symbol in (None, payout.symbol):
+            yield _Found(Place(payout.log_index, payout.timestamp), item, 0)
+
+
 def _lists(items: list[bytes], question: Find) -> Iterator[_Found]:
     for item in of_kind(items, ORDER_ACCEPTED):
         event = decode_end(item)
@@ -529,7 +548,14 @@ def _lists(items: list[bytes], question: Find) -> Iterator[_Found]:
             yield _Found(Place(event.log_index, event.timestamp), item, 0)
 
 
-_SELECTIONS: Final = {"trades": _trades, "fills": _fills, "orders": _orders, "transfers": _transfers, "lists": _lists}
+_SELECTIONS: Final = {
+    "trades": _trades,
+    "fills": _fills,
+    "orders": _orders,
+    "transfers": _transfers,
+    "lists": _lists,
+    "settlements": _settlements,
+}
 
 
 def _is_order_over(items: list[bytes], question: Find) -> bool:

@@ -29,6 +29,7 @@ from raftbook.vocabulary.codes import (
     ORDER_CANCELED,
     ORDER_REPLACED,
     ORDER_TRIGGERED,
+    POSITION_SETTLED,
     TRADE,
     TRANSFERRED,
 )
@@ -45,7 +46,7 @@ from raftbook.vocabulary.event_bytes import (
     split_events,
     text_at,
 )
-from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState
+from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, Trade
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -61,6 +62,10 @@ _ORDER: Final = 5
 _FROM_SIDE_TO_STATUS: Final = 9
 """In an OrderState."""
 _LIST_ID: Final = OrderState.__struct_fields__.index("list_id")
+_MAKER_FEE: Final = Trade.__struct_fields__.index("maker_fee")
+_MAKER_CLOSED: Final = Trade.__struct_fields__.index("maker_closed_quantity")
+_LENGTH_AT: Final = 2
+"""This byte has the number of fields of an order or a trade."""
 _SELF_TRADE: Final = encode_plain(Reason.SELF_TRADE)
 
 # The first bytes of values in MessagePack.
@@ -136,11 +141,13 @@ class Fields:
 
     __slots__ = (
         "account",
+        "closed",
         "fee",
         "is_bought",
         "is_settled",
         "log_index",
         "maker_account",
+        "maker_closed",
         "maker_fee",
         "maker_order_id",
         "number",
@@ -170,6 +177,9 @@ class Fields:
         self.is_settled = False
         """Whether the trade was backed by money. Only then are the fees set."""
         self.fee = self.maker_fee = 0
+        self.closed: i64 = NONE
+        self.maker_closed: i64 = NONE
+        """How much of their positions the two sides have closed. NONE outside contracts."""
 
     def read_head(self, raw: bytes, begin: i64, end: i64) -> None:
         """`number` and `log_index` of an event about an order."""
@@ -200,7 +210,7 @@ class Fields:
             self.symbol, self.side, self.status = order.symbol, order.side, order.status
 
     def read_trade(self, item: bytes) -> None:
-        """All but `number`, `log_index` and `status`. `order_id`, `account`, `side` and `fee` are the taker's."""
+        """All but `number`, `log_index` and `status`. `order_id`, `account`, `side`, `fee`, `closed`: the taker's."""
         if walks:
             at = field_at(item, _SYMBOL)
             self.symbol = text_at(item, at).decode()
@@ -227,6 +237,10 @@ class Fields:
             self.is_settled = at < len(item) and item[at] != _NIL
             if self.is_settled:
                 self.maker_fee, self.fee = _mantissa_at(item, at), _mantissa_at(item, after_fields(item, at, 1))
+            self.maker_closed = self.closed = NONE
+            if self.is_settled and item[_LENGTH_AT] > _MAKER_CLOSED:
+                at = after_fields(item, at, _MAKER_CLOSED - _MAKER_FEE)
+                self.maker_closed, self.closed = integer_at(item, at), integer_at(item, after_fields(item, at, 1))
         else:
             trade = decode_trade(item)
             self.symbol, self.timestamp, self.trade_id = trade.symbol, trade.timestamp, trade.trade_id
@@ -237,6 +251,9 @@ class Fields:
             self.is_settled = trade.maker_fee is not None
             if trade.maker_fee is not None and trade.taker_fee is not None:
                 self.maker_fee, self.fee = trade.maker_fee.mantissa, trade.taker_fee.mantissa
+            self.maker_closed = self.closed = NONE
+            if trade.maker_closed_quantity is not None and trade.taker_closed_quantity is not None:
+                self.maker_closed, self.closed = trade.maker_closed_quantity, trade.taker_closed_quantity
 
 
 def order_id_in(item: bytes) -> i64:
@@ -249,7 +266,7 @@ def order_id_in(item: bytes) -> i64:
 def _begins_list(raw: bytes, begin: i64) -> bool:
     """Whether the event that begins there is about the first order of a list."""
     at = field_at(raw, _ORDER, begin)
-    field_count: int = raw[at + 2]
+    field_count: int = raw[at + _LENGTH_AT]
     if field_count <= _LIST_ID:
         return False
     return integer_at(raw, field_at(raw, _LIST_ID, at)) == integer_at(raw, field_at(raw, 0, at))
@@ -305,8 +322,10 @@ def items_of(
             if matches and order_id_in(item) in matches:
                 items.append(matches[order_id_in(item)])
             items.append(item)
-        elif (kind == TRANSFERRED and events[end - 1] != TRUE) or (  # TRUE marks a repetition.
-            has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED)
+        elif (
+            kind == POSITION_SETTLED
+            or (kind == TRANSFERRED and events[end - 1] != TRUE)  # TRUE marks a repetition.
+            or (has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED))
         ):
             items.append(events[begin:end])
         begin = end

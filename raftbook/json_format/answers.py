@@ -252,8 +252,8 @@ _TRADE: Final = """A trade. Feeds do not include accounts and client order ids.
 If the cluster requires API keys, you see the account and client order id of your own orders only.
 """
 _PRIVATE: Final = (
-    *("maker_client_order_id", "maker_account", "maker_fee", "maker_fee_asset"),
-    *("taker_client_order_id", "taker_account", "taker_fee", "taker_fee_asset"),
+    *("maker_client_order_id", "maker_account", "maker_fee", "maker_fee_asset", "maker_closed_quantity"),
+    *("taker_client_order_id", "taker_account", "taker_fee", "taker_fee_asset", "taker_closed_quantity"),
 )
 """Where keys are required, only the owner of the order sees these fields of a trade."""
 
@@ -313,6 +313,7 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     """One side of a trade: what an order traded, as its owner sees it.
 
     `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
+    In a contract, `closed_quantity` is how much of the account's position the fill has closed.
     """
 
     trade_id: OrderId
@@ -330,14 +331,16 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     fee_asset: Asset_ | UnsetType = UNSET
     auction: Literal[True] | UnsetType = UNSET
     closes_order: Literal[True] | UnsetType = UNSET
+    closed_quantity: DecimalText | UnsetType = UNSET
 
 
 class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
     """An account got `amount` of an asset, or paid it if that is negative. Afterwards it had `balance`.
 
     `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
-    `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. The other
-    causes have a `reference`, and a `transfer` has the `other_account`.
+    `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. A
+    `settlement` has the `symbol` of its contract. The other causes have a `reference`, and a `transfer` has the
+    `other_account`.
     """
 
     log_index: Index
@@ -346,7 +349,7 @@ class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
     asset: Asset_
     amount: SignedDecimalText
     balance: SignedDecimalText | None
-    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer"]
+    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer", "settlement"]
     trade_id: OrderId | UnsetType = UNSET
     symbol: Symbol | UnsetType = UNSET
     order_id: OrderId | UnsetType = UNSET

@@ -28,6 +28,7 @@ LEVEL3: Final = "l3"
 TRADES: Final = "trades"
 ORDERS: Final = "orders"
 BALANCES: Final = "balances"
+POSITIONS: Final = "positions"
 
 _BUY: Final = Side.BUY
 
@@ -60,6 +61,8 @@ def _snapshot_to_json(channel: str, book: OrderBook, log_index: int, timestamp: 
     }
     if book.last_price is not None:
         json["last_price"] = price_text(book.last_price, book.instrument)
+    if book.settlement_price is not None:
+        json["settlement_price"] = price_text(book.settlement_price, book.instrument)
     if book.status is TradingStatus.AUCTION:
         json["indication"] = indication_to_json(book.indication, book.instrument)
     return json
@@ -131,6 +134,8 @@ def _update_to_json(
         json["status"] = update.status.label
     if update.indication is not None:
         json["indication"] = indication_to_json(update.indication, instrument)
+    if update.settlement_price is not None:
+        json["settlement_price"] = price_text(update.settlement_price, instrument)
     if update.trades:
         json["last_price"] = price_text(update.trades[-1].price, instrument)
     return json

@@ -75,7 +75,7 @@ class MarketUpdate(NamedTuple):
 
     `orders` and `levels` are net changes, without orders that came and were filled at once, and without levels that are
     as they were before. Applied in this order, they turn the old book into the new one. The fields from `levels` on are
-    empty or None if nothing changed. `log_index` and `timestamp` are the last event's.
+    empty or None if nothing changed. `log_index` and `timestamp` are the last entry's.
 
     A node leaves `top` and `unpriced` empty, since no channel has them.
     """
@@ -90,7 +90,8 @@ class MarketUpdate(NamedTuple):
     trades: tuple[Trade, ...] = ()
     top: TopOfBook | None = None
     instrument: Instrument | None = None
-    """Where the symbol is new, or its assets or fees changed."""
+    """Where the symbol is new, or its assets, fees or limits changed."""
     status: TradingStatus | None = None
     indication: Indication | None = None
     unpriced: UnpricedInterest | None = None
+    settlement_price: int | None = None

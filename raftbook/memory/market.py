@@ -41,7 +41,7 @@ class Market:
         self._stepped_at = service.log_time_now
         service.execute(self._traders.opening(self._exchange), _ORIGIN)
         for symbol, price in self._first_prices.items():
-            self._move(symbol, price)
+            self._follow(symbol, price)
 
     def steps_until(self, until_ns: int) -> Iterator[int]:
         """The times of the next steps. The longer the time, the longer the steps: 4 in a minute, and 30 in an hour."""
@@ -73,7 +73,7 @@ class Market:
         """Other symbols follow, so that cross rates agree. Raises ProblemError."""
         check_symbol(symbol, self._exchange.instruments)
         if symbol not in self._first_prices:
-            detail = f"{symbol} has no traders; they trade only the instruments of the configuration that have assets"
+            detail = f"{symbol} has no traders; they trade only the instruments of the configuration with both assets"
             raise ProblemError(404, "unknown_symbol", detail)
         instrument = next(one for one in self._service.config.instruments if one.symbol == symbol)
         target = checked_price(price, instrument, self._first_prices[symbol])

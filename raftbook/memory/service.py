@@ -95,6 +95,8 @@ class MemoryService:
         for observer in (self._publisher, self._feed_keeper, self.history):
             observer.applied(index)
         self._is_applying = False
+        while runs and self.state.exchange.timetable.unpaid:  # A leader would log these entries at once.
+            self._apply([])
         return result
 
     def _last_sequence(self, origin: str) -> int:

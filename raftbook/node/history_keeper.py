@@ -21,7 +21,8 @@ from structlog import get_logger
 
 from raftbook.child_processes import module_command, with_import_path
 from raftbook.errors import NotReadyError
-from raftbook.history.items import CHANGES_LEVEL, place_of
+from raftbook.history.confirmation import witnesses_in
+from raftbook.history.items import CHANGES_LEVEL
 from raftbook.history.messages import (
     AgreedTime,
     Answered,
@@ -215,8 +216,9 @@ class HistoryKeeper:
             self._write(frame(Confirmed(found)))
         else:
             self._tell()
+            may_have_steps = state.exchange.timetable.is_used
             witnesses = heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
-            self._write(frame(Evidence(found, self._beginnings, witnesses, is_final)))
+            self._write(frame(Evidence(found, self._beginnings, witnesses, is_final, may_have_steps)))
 
     # Questions.
 
@@ -350,7 +352,7 @@ class HistoryKeeper:
 def _witnesses(state: StateMachine, time: int) -> Iterator[Witness]:
     """The latest trades of each symbol and transfers of each account up to `time`. O(those in the state)."""
     for book in state.exchange.books.values():
-        trades = (Witness(place_of(trade).timestamp, trade) for trade in reversed(book.trades))
+        trades = witnesses_in(reversed(book.trades), may_have_steps=state.exchange.timetable.is_used)
         yield from islice((trade for trade in trades if trade.time <= time), _WITNESSES)
     for transfers in state.exchange.funds.transfers.values():
         done = (one for one in reversed(transfers.values()) if one.reason is None and one.time <= time)

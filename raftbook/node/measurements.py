@@ -53,6 +53,9 @@ class NodeFigures(NamedTuple):
     """By node."""
     deposited: dict[str, float]
     """By asset."""
+    instruments: Mapping[str, int]
+    """How many have each status."""
+    unpaid_positions: int
 
 
 class Measurements:
@@ -90,12 +93,14 @@ class Measurements:
             ("log_time_ahead_seconds", "How far a wrong clock took log time ahead.", status.log_time_ahead_s),
             ("snapshot_seconds", "How long it took to write the last snapshot.", figures.snapshot_s),
             ("log_base_index", "The last entry that a snapshot has replaced in the log.", status.base_index),
+            ("unpaid_positions", "Positions in settled contracts that are not paid yet.", figures.unpaid_positions),
         ):
             yield GaugeMetricFamily(f"raftbook_{name}", documentation, value=float(value))
         words = "How far each node's clock is ahead of the majority; negative if it is behind."
         yield _gauges("raftbook_clock_ahead_seconds", words, "clock_of", figures.clocks_ahead_s)
         words = "What all accounts have of an asset: its deposits minus its withdrawals."
         yield _gauges("raftbook_deposited", words, "asset", figures.deposited)
+        yield _gauges("raftbook_instruments", "Instruments by their trading status.", "status", figures.instruments)
         for name, documentation, count in (
             ("leader_changes", "How often the leader changed.", figures.leader_changes),
             ("submissions_executed", "Submissions in the log since the cluster began.", figures.submissions_executed),

@@ -89,7 +89,7 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.records import NodeRecord
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import NEWEST_LEVEL, TradingStatus
 
 _log = get_logger()
 
@@ -524,6 +524,8 @@ class NodeService:
     def collect_metrics(self) -> Iterator[Metric]:
         """For Prometheus."""
         exchange = self.state.exchange
+        statuses = [*exchange.statuses.values()]
+        unpaid = [book.listing.contract for book in exchange.timetable.unpaid]
         figures = NodeFigures(
             status=self.status(),
             in_flight=self._member.raft.in_flight if self._member.raft.leads else 0,
@@ -535,6 +537,8 @@ class NodeService:
             deposited={
                 asset: exchange.funds.came_in[asset] / 10**record.decimals for asset, record in exchange.assets.items()
             },
+            instruments={status.label: statuses.count(status) for status in TradingStatus},
+            unpaid_positions=sum(len(contract.holders) for contract in unpaid if contract is not None),
         )
         return self._measurements.collect(figures)
 

@@ -26,7 +26,7 @@ class EntryKind(StrEnum):
     TICK = "tick"
     """Nothing but ticks: barriers of linearizable reads."""
     EMPTY = "empty"
-    """No submissions. It moves log time on, so that orders expire, or makes a learner a voter."""
+    """No submissions. It moves log time on for expiries and schedules, pays holders, or makes a learner a voter."""
     NO_OP = "no_op"
     """The first entry of a new leader, which the Raft core writes."""
     VOTERS = "voters"

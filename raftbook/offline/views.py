@@ -55,7 +55,7 @@ def logged_to_json(command: LoggedCommand) -> Json:
 def events_to_json(executions: Iterable[Execution], instruments: Mapping[str, Instrument]) -> Iterator[Json]:
     """The events of an entry, each with the submission that caused it.
 
-    `origin` and `origin_sequence` are null if no submission did, as when an order expires.
+    `origin` and `origin_sequence` are null if no submission did, as with expiries, schedules and payouts.
     """
     for execution in executions:
         is_submitted = execution.origin != NO_ORIGIN

@@ -21,7 +21,7 @@ from raftbook.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.request import SUBMISSION_WAIT_S, Request, refused
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, RaftbookError
-from raftbook.feed import AccountBalances, AccountOrders, Channel
+from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel
 from raftbook.json_format import command_to_json, fields_from_json
 from raftbook.json_format.commands import json_from_fields
 from raftbook.server.formats.problems import malformed, unexpected
@@ -176,8 +176,9 @@ class _ShardVisit(Visit):
         return channel.key
 
     def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
-        if isinstance(channel, AccountBalances):
-            detail = "each shard has balances of its own; subscribe at a node of the shard, or read GET /v1/balances"
+        if isinstance(channel, AccountBalances | AccountPositions):
+            name = channel.names()["channel"]
+            detail = f"each shard has {name} of its own; subscribe at a node of the shard, or read GET /v1/{name}"
             raise ProblemError(403, "not_across_shards", detail)
         symbol = channel.symbol
         if symbol is None:

@@ -142,6 +142,8 @@ class Trade(Struct, frozen=True, array_like=True, gc=False):
     Where orders are backed by money, the trade has the fees that both paid, in the quote asset. If the maker's fee is
     negative, the maker got it. So balances follow from the events. Where buyers pay in the asset that they receive, the
     trade names the asset of each fee.
+
+    In a contract, the trade says how much of its position each side has closed. It got the width back for that.
     """
 
     kind: EventKind
@@ -164,6 +166,8 @@ class Trade(Struct, frozen=True, array_like=True, gc=False):
     taker_fee: Number | None = None
     maker_fee_asset: Asset | None = None
     taker_fee_asset: Asset | None = None
+    maker_closed_quantity: Quantity | None = None
+    taker_closed_quantity: Quantity | None = None
 
 
 class Rejection(Struct, frozen=True, array_like=True, gc=False):

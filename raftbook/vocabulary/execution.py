@@ -89,12 +89,22 @@ class ChangeRecorder:
 class Touched:
     """What an entry did to one symbol, whose events in it are `first_sequence` to `last_sequence`.
 
-    `instrument`, `phase` (the number of the trading status) and `indication` are those after the entry. `changes` has a
-    QUEUE_CHANGE for each change of the book. `trades` are the entry's trades, as events have them. The digest covers
-    none of this, since all of it follows from the events.
+    `instrument`, `phase` (the number of the trading status), `indication` and `settlement_price` are those after the
+    entry. `changes` has a QUEUE_CHANGE for each change of the book. `trades` are the entry's trades, as events have
+    them. The digest covers none of this, since all of it follows from the events.
     """
 
-    __slots__ = ("changes", "first_sequence", "indication", "instrument", "last_sequence", "phase", "symbol", "trades")
+    __slots__ = (
+        "changes",
+        "first_sequence",
+        "indication",
+        "instrument",
+        "last_sequence",
+        "phase",
+        "settlement_price",
+        "symbol",
+        "trades",
+    )
 
     def __init__(
         self,
@@ -111,6 +121,7 @@ class Touched:
         self.instrument = instrument
         self.phase = phase
         self.indication = indication
+        self.settlement_price: int | None = None
         self.changes = b""
         self.trades: list[bytes] = []
 

@@ -52,6 +52,7 @@ AT_A_NODE = {
     "withdraw": ("60", "USD", "--account", "carol"),
     "balances": (),
     "fills": ("--account", "default"),
+    "settlements": (),
     "history export": ("/dev/null",),
     "instrument fees": ("SPOT", "--maker", "0.05", "--taker", "0.1"),
     "cancel-after": ("60", "--account", "carol"),

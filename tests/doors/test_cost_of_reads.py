@@ -47,6 +47,7 @@ QUERIES = {
     "/v1/balances": ["", "account=u0"],
     "/v1/fills": ["", "limit=5"],
     "/v1/trades": ["", "limit=5"],
+    "/v1/settlements": ["", "limit=5"],
     "/v1/transfers": ["", "limit=5"],
     "/v1/ledger": ["account=alice", "account=u0", "account=venue&limit=5", "account=alice&asset=A0&limit=5"],
     "/v1/history": ["", "checksum_from=1"],

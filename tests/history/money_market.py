@@ -1,4 +1,4 @@
-"""A seeded flow with lists, used client order ids, orders for an amount, transfers, and fees of every kind."""
+"""A seeded flow with lists, used client order ids, orders for an amount, transfers, all fees, and contracts."""
 
 from __future__ import annotations
 
@@ -18,14 +18,18 @@ _INSTRUMENTS = {
     "CROSS": "base=ACME quote=COIN taker=0.3 fee_account=alice",
     "FREE": "base=ACME quote=USD",
     "LATE": "",
+    "POWER": "quote=USD floor=-5 cap=20 maker=-0.05 taker=0.13 fee_account=venue",
+    "INDEX": "quote=USD floor=9 cap=11",
 }
-"""LATE gets its assets after it has traded for a while."""
+"""LATE gets its assets after it has traded for a while, and POWER is settled then."""
 _LATE_AFTER = 300
-_GIVING_ASSETS = (
+_LATE_COMMANDS = (
     *(f"{account} cancel_all LATE" for account in TRADERS),
     "status LATE closed",
     f"instrument LATE {_UNITS} base=COIN quote=USD taker=0.1",
     "status LATE trading",
+    "status POWER halted",
+    "settle POWER -1.50",
 )
 
 
@@ -46,7 +50,7 @@ class MoneyFlow:
     def __next__(self):
         self._count += 1
         step = self._count - _LATE_AFTER
-        return parse_command(_GIVING_ASSETS[step] if 0 <= step < len(_GIVING_ASSETS) else self._line())
+        return parse_command(_LATE_COMMANDS[step] if 0 <= step < len(_LATE_COMMANDS) else self._line())
 
     def _line(self) -> str:
         choice, number = self._random.choice, self._random.randint

@@ -122,6 +122,8 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
     played, numbers = money_market(seed), Random(seed)
     true = true_ledgers(played, tmp_path / "whole")
     assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
+    assert any(line.change.cause == "settlement" for lines in true.values() for line in lines)
+    assert any(trade.taker_closed_quantity or trade.maker_closed_quantity for trade in played.trades)
     for life in range(lives):
         with closing(live(tmp_path / str(life), played, numbers)) as store:
             extent = store.extent
@@ -157,7 +159,7 @@ def test_a_history_that_does_not_add_up_gives_no_balance(tmp_path):
 def test_far_from_both_ends_of_an_unconverted_file_there_is_no_balance(tmp_path, monkeypatch):
     monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
     played, path = money_market(), tmp_path / "history.sqlite"
-    write_earlier_file(path, played.items(60), 60, items_per_block=30)
+    write_earlier_file(path, played.items(60), 60, items_per_block=20)
     with closing(Store(path, is_durable=False)) as store:
         before = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
         while not store.is_converted:

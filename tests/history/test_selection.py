@@ -13,6 +13,7 @@ from raftbook.history.selection import items_with
 from raftbook.market_data.minutes import Minutes, minutes_of
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, of_kind
+from tests.history.money_market import money_market
 from tests.history.played import Played
 
 _VALUES = st.recursive(
@@ -49,8 +50,9 @@ def test_a_walk_reads_any_fee(fee, monkeypatch):
 
 
 @pytest.mark.interpreted
-def test_a_walk_reads_what_msgspec_reads(monkeypatch):
-    played = Played(seed=11, entries=600, backed=("COIN",))
+@pytest.mark.parametrize("has_contracts", [False, True])
+def test_a_walk_reads_what_msgspec_reads(monkeypatch, has_contracts):
+    played = money_market() if has_contracts else Played(seed=11, entries=600, backed=("COIN",))
 
     def read(*, walks: bool):
         monkeypatch.setattr(selection, "walks", walks)
@@ -62,5 +64,5 @@ def test_a_walk_reads_what_msgspec_reads(monkeypatch):
     assert walked == read(walks=False)
     trades = [*map(decode_trade, of_kind(items, TRADE))]
     assert candles == minutes_of(trades)
-    assert any(trade.auction for trade in trades)
+    assert any(trade.taker_closed_quantity if has_contracts else trade.auction for trade in trades)
     assert any(trade.maker_fee for trade in trades)

@@ -11,6 +11,7 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import httpx
 import numpy as np
@@ -24,6 +25,8 @@ from raftbook.errors import ConfigError, ProblemError, UnreachableError
 from raftbook.memory.history import MemoryHistory
 from raftbook.process.node_app import NodeApp
 from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.vocabulary.types import PAYOUTS_PER_ENTRY
+from raftbook_bench.neighbours import held_contract
 from tests.support.memory_node import MemoryNode
 
 S = 10**9
@@ -247,3 +250,14 @@ def test_ctrl_c_waits_for_the_command_and_a_second_one_ends_the_exchange(exchang
             exchange.orders()
     finally:
         assert signal.signal(signal.SIGINT, before) is signal.default_int_handler
+
+
+def test_a_settlement_pays_all_holders_before_it_returns():
+    holders = PAYOUTS_PER_ENTRY + 2
+    with raftbook.in_memory("spot") as exchange:
+        commands = [*held_contract(holders)]
+        for first in range(0, len(commands), 500):
+            exchange._runner.call(partial(exchange._service.execute, commands[first : first + 500], "filling"))
+        exchange.submit({"op": "settle", "symbol": "RAIN", "price": "0"})
+        (last,) = exchange.settlements(limit=1)
+        assert (last["account"], last["amount"], last["profit"]) == (f"h{holders - 1}", "1.00", "0.50")

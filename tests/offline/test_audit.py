@@ -8,6 +8,7 @@ from raftbook.engine import Entry, Exchange, Run
 from raftbook.offline import Audit, Replay, StoredNode, audit_to_json, movement_to_json
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, SetCredit, Transfer, Withdraw
 from raftbook.vocabulary.types import Number, Side
+from tests.engine.script_commands import parse_command
 from tests.history.money_market import MoneyFlow
 from tests.offline.written_node import ACME, WrittenNode, order
 
@@ -110,6 +111,45 @@ def test_it_follows_lists_and_fees_in_the_base_asset():
     audit.finish()
     assert (audit.problems, audit.order_count) == ([], exchange.registry.last_order_id)
     assert audit.flows["COIN"]["fees"] == collected > 0
+
+
+@pytest.mark.parametrize(
+    ("fault", "problem"),
+    [
+        ("", None),
+        ("contract.collateral += 1", "POWER has a collateral of 1, but the events say 0"),
+        ("contract.positions['alice'].quantity += 1", "what alice got for POWER does not fit its position"),
+        ("contract.positions['bob'].quantity = 0", "what trade 2 closes for bob does not fit its position"),
+    ],
+)
+def test_it_follows_a_contract_from_any_state_to_its_payout(fault, problem):
+    exchange = Exchange(feature_level=4)
+
+    def apply(*lines):
+        index = exchange.log_index + 1
+        return exchange.apply(index, Entry(index, (Run(f"o{index}", 1, tuple(map(parse_command, lines))),)))
+
+    apply(
+        "asset USD decimals=2",
+        "instrument POWER price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 quote=USD floor=-5 cap=20",
+        *(f"{account} deposits 100 USD ref=r" for account in ("alice", "bob", "carol")),
+        *("alice buy 2 POWER @ -2 id=a", "bob sell 2 POWER @ -2 id=b"),
+    )
+    audit = Audit(exchange)
+    (usd,) = audit_to_json(audit, exchange)["assets"]
+    assert (usd["at_first"], usd["balances"], usd["collateral"]) == ("300.00", "250.00", "50.00")
+    exec(fault, {"contract": exchange.books["POWER"].listing.contract})
+    lines = ("bob buy 1 POWER @ 1 id=c", "carol sell 1 POWER @ 1 id=d", "status POWER halted", "settle POWER 0")
+    movements = audit.follow(apply(*lines))
+    audit.finish()
+    if problem is None:
+        assert audit.problems == []
+        assert [(one.account, one.cause, one.amount) for one in movements] == [
+            *(("bob", "trade", 1900), ("carol", "trade", -1900)),
+            *(("alice", "settlement", 1000), ("bob", "settlement", 2000), ("carol", "settlement", 2000)),
+        ]
+    else:
+        assert problem in audit.problems[0]
 
 
 def test_sums_in_the_units_from_before_a_correction_are_left_out():

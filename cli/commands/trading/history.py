@@ -1,4 +1,4 @@
-"""`raftbook fills` and `raftbook history export`."""
+"""`raftbook fills`, `raftbook settlements` and `raftbook history export`."""
 
 from __future__ import annotations
 
@@ -14,13 +14,22 @@ from cli.common.access import Access, talk
 from cli.common.diagnosis import of_account, warn_of_account
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result
-from cli.display.render import FILLS
-from cli.display.spreadsheet import COLUMNS, FILL_COLUMNS, STANDARD_OUTPUT, Format, exporter_for, format_of, print_rows
+from cli.display.render import FILLS, SETTLEMENTS
+from cli.display.spreadsheet import (
+    COLUMNS,
+    FILL_COLUMNS,
+    SETTLEMENT_COLUMNS,
+    STANDARD_OUTPUT,
+    Format,
+    exporter_for,
+    format_of,
+    print_rows,
+)
 from cli.display.tables import FittingTable, Json
 
 app = typer.Typer()
 history_app = typer.Typer(
-    help="Export what happened: fills, ended orders, trades, transfers and ledgers.", no_args_is_help=True
+    help="Export what happened: fills, ended orders, trades, transfers, ledgers and settlements.", no_args_is_help=True
 )
 
 
@@ -80,6 +89,39 @@ def fills(
     _tell_gap(found.complete_from)
     _tell_empty_period(from_time, to_time)
     print_result(found, output, partial(FittingTable, "fills", FILLS), partial(print_rows, FILL_COLUMNS))
+
+
+@app.command()
+@options.grouped
+def settlements(
+    *,
+    account: OfAccount = None,
+    symbol: options.SymbolFilter = None,
+    from_time: Since = None,
+    to_time: Until = None,
+    limit: int = options.number("--limit", "List at most this many, up to 10000.", default=100),
+    read: options.Read,
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Lists what accounts got when contracts were settled, and their profit. The newest comes first.
+
+    `raftbook history export --what settlements` has all of them.
+    """
+    found = talk(
+        access,
+        lambda client: of_account(
+            client,
+            account,
+            client.settlements(
+                account=account, symbol=symbol, from_time=from_time, to_time=to_time, limit=limit, **read._asdict()
+            ),
+        ),
+    )
+    _tell_gap(found.complete_from)
+    _tell_empty_period(from_time, to_time)
+    table = partial(FittingTable, "settlements", SETTLEMENTS)
+    print_result(found, output, table, partial(print_rows, SETTLEMENT_COLUMNS))
 
 
 @history_app.command()
@@ -170,10 +212,11 @@ async def _pages(client: Any, what: str, account: str | None, **conditions: obje
 
 
 def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
-    """The lines of a ledger that no fill has. A fee has only one account: the other one is that of its trade."""
+    """The lines of a ledger that no fill or settlement has. A fee has only one account: the other is in its trade."""
     for line in lines:
         account, other, is_paid = line["account"], line.get("other_account"), line["amount"].startswith("-")
-        if "order_id" in line or (other == account and not is_paid):  # A transfer to itself has two lines.
+        is_second = other == account and not is_paid  # A transfer to itself has two lines.
+        if "order_id" in line or line["cause"] == "settlement" or is_second:
             continue
         payer, payee = (account, other) if is_paid or line["cause"] == "deposit" else (other, account)
         row = {

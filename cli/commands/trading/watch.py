@@ -21,8 +21,9 @@ app = typer.Typer()
 ORDERS: Final = "orders"
 TRADES: Final = "trades"
 BALANCES: Final = "balances"
-CHANNELS: Final = ["book", TRADES, "l3", ORDERS, BALANCES]
-OF_ACCOUNTS: Final = (ORDERS, BALANCES)
+POSITIONS: Final = "positions"
+OF_ACCOUNTS: Final = (ORDERS, BALANCES, POSITIONS)
+CHANNELS: Final = ["book", TRADES, "l3", *OF_ACCOUNTS]
 SHORTEST_INTERVAL_MS: Final = 50
 LONGEST_INTERVAL_MS: Final = 10_000
 
@@ -41,16 +42,18 @@ def watch(
     symbol: str | None = typer.Argument(
         metavar="[SYMBOL]",
         autocompletion=completion.symbols,
-        help="The instrument, such as ACME. Optional with --channel orders, and not for balances.",
+        help="The instrument, such as ACME. Optional with --channel orders, and not for balances and positions.",
         default=None,
     ),
     channel: str = options.choice(
         "--channel",
         CHANNELS,
-        "book: price levels; trades; l3: every order in the book; orders, balances: those of --account.",
+        "book: price levels; trades; l3: every order in the book; orders, balances, positions: those of --account.",
         default="book",
     ),
-    account: str | None = options.text("--account", "ACCOUNT", "With --channel orders or balances: the account."),
+    account: str | None = options.text(
+        "--account", "ACCOUNT", "With --channel orders, balances or positions: the account."
+    ),
     from_sequence: int | None = options.number(
         "--from-sequence",
         "Continue after this sequence, the last that you saw, instead of starting with a snapshot.",
@@ -73,20 +76,20 @@ def watch(
     """
     if channel in OF_ACCOUNTS and account is None:
         raise WrongUsageError(f"--channel {channel} needs an account; add --account")
-    if channel == BALANCES and (symbol is not None or from_sequence is not None):
+    if channel in (BALANCES, POSITIONS) and (symbol is not None or from_sequence is not None):
         raise WrongUsageError(
-            "each message of --channel balances has all balances; leave out SYMBOL and --from-sequence"
+            f"each message of --channel {channel} has all {channel}; leave out SYMBOL and --from-sequence"
         )
     if channel not in OF_ACCOUNTS and symbol is None:
         raise WrongUsageError(f"missing argument 'SYMBOL'; --channel {channel} needs an instrument")
     if channel not in OF_ACCOUNTS and account is not None:
         raise WrongUsageError(
-            f"--account works only with --channel orders and balances; {channel} shows the whole market, so "
-            "leave it out"
+            f"--account works only with --channel orders, balances and positions; {channel} shows the whole market, "
+            "so leave it out"
         )
     if interval_ms is not None and channel in (ORDERS, TRADES):
         raise WrongUsageError(
-            f"--interval-ms works only with the channels book, l3 and balances; leave it out for {channel}"
+            f"--interval-ms works only with the channels book, l3, balances and positions; leave it out for {channel}"
         )
     if channel == ORDERS and from_sequence is not None and not follow:
         raise WrongUsageError(
@@ -96,6 +99,8 @@ def watch(
     def subscribe(client: RaftbookClient, from_sequence: int | None) -> Feed:
         if channel == BALANCES:
             return client.own_balances(cast("str", account), interval_ms=interval_ms)
+        if channel == POSITIONS:
+            return client.own_positions(cast("str", account), interval_ms=interval_ms)
         if channel == ORDERS:
             return client.own_orders(cast("str", account), symbol=symbol, from_sequence=from_sequence)
         market = cast("Literal['book', 'l3', 'trades']", channel)

@@ -40,6 +40,7 @@ def order_bytes(document: Mapping[str, object]) -> bytes | None:
     """A new order, list, cancel or replace in the bytes of the log.
 
     Returns None for other commands, and for those that only a node can read or explain. They are sent as JSON.
+    That includes a price of zero or less, since only the node knows whether it is for a contract.
     """
     if document.get("op") not in _ORDER_OPERATIONS:
         return None
@@ -81,6 +82,7 @@ class _Instrument(Struct, array_like=True, tag=INSTRUMENT):
     quantity_decimals: int
     tick_size: int
     lot_size: int
+    floor_price: int | None = None
 
 
 _decode: Final = msgspec.msgpack.Decoder(list[_Accepted | _Rejected | _Pending | _Error | _Instrument]).decode
@@ -113,7 +115,7 @@ class AnswerReader:
         if isinstance(answer, _Pending):
             return {"request_id": answer.request_id, "report": report_to_json(answer.origin, answer.sequence, None, {})}
         if isinstance(answer, _Instrument):
-            self._instruments[answer.symbol] = Instrument(*msgspec.structs.astuple(answer))
+            self._instruments[answer.symbol] = Instrument(**msgspec.structs.asdict(answer))
             return None
         if answer.request_id is None:
             return {"type": "error", **answer.problem}

@@ -108,13 +108,17 @@ class AccountEvents:
         time, own = entry.timestamp // MILLISECOND_NS, entry.by_account.get(self.account, ())
         foresight = _foresight(own)
         for event in own:
-            if isinstance(event, OrderEvent | Trade) and is_listed(instrument := instruments[event.symbol]):
-                yield from self._reports(event, foresight, instrument)
+            if isinstance(event, OrderEvent | Trade):
+                instrument = instruments[event.symbol]
+                if is_listed(instrument):
+                    yield from self._reports(event, foresight, instrument)
+                # The orders of other instruments, such as contracts, change balances too.
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
         if entry.may_change_balances(self.account, instruments):
             for asset, delta in self._transfers(entry.events):
                 yield {"e": "balanceUpdate", "E": time, "a": asset, "d": delta, "T": time}
             assets |= dict.fromkeys(filter(None, self._received(entry.events, instruments)))
+            assets |= dict.fromkeys(entry.paid.get(self.account, ()))
         if assets:
             balances = [self._balance(asset, feed) for asset in assets]
             yield {"e": "outboundAccountPosition", "E": time, "u": time, "B": balances}

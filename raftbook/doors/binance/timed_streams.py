@@ -197,6 +197,8 @@ class Klines(Timed):
         exchange, now = self._reads.state.exchange, self._reads.log_time_now
         trades = exchange.books[self.symbol].trades[-TRADES_KEPT:] if self.symbol in exchange.books else []
         settled = max(exchange.time, now - self.SETTLED_NS)
+        if (step := exchange.timetable.steps.get(self.symbol)) is not None:
+            settled = min(settled, step.time)  # Its trades get its time, however late their entry comes.
         place = bisect_right(trades, self._last_id, key=trade_id_of)
         if place == len(trades) and (not trades or self._interval.end_of(self._start) > settled):
             return

@@ -96,7 +96,7 @@ class MarketData:
         elif message.kind == kinds.SECURITY_STATUS_REQUEST:
             self._take_status_request(message)
         elif message.kind == kinds.SECURITY_LIST_REQUEST:
-            self._connection.send(security_lists(message, self._reads.feed.exchange.instruments))
+            self._connection.send(security_lists(message, self._reads.feed.exchange.books))
         else:
             return False
         return True

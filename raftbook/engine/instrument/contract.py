@@ -145,8 +145,8 @@ class Contract:
         if not position.has_traded and position.exposure.is_empty:
             del self.positions[position.account]
 
-    def trade(self, position: Position, bought: int, price: int, fee: int) -> None:
-        """One side of a trade. `bought` is negative for the seller."""
+    def trade(self, position: Position, bought: int, price: int, fee: int) -> int:
+        """One side of a trade. `bought` is negative for the seller. Returns how much of the position it closed."""
         before = position.quantity
         closed = min(abs(bought), abs(before)) if bought * before < 0 else 0
         paid_in = self.value(bought, price) - self.amount(self.width, closed)
@@ -154,6 +154,7 @@ class Contract:
         paid = paid_in + fee
         position.balance.amount -= paid
         self.set_position(position, before + bought, capped(position.paid + paid))
+        return closed
 
     def set_position(self, position: Position, quantity: int, paid: int) -> None:
         if not position.has_traded:

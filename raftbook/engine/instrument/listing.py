@@ -55,7 +55,7 @@ class Settlement:
 
     `fees` are those of all accounts that have none in `own_fees`. `fee_balance` gets them. If buyers pay in the base
     asset, `base_fee_balance` gets theirs; else it is None. `maker_fee` and `taker_fee` are the amounts that the last
-    trade cost.
+    trade cost. `maker_closed` and `taker_closed` are the quantities of positions that it closed.
 
     A `contract` has no base asset. Its sells hold the quote asset too, so that stands in for it.
     """
@@ -69,12 +69,14 @@ class Settlement:
         "contract",
         "fee_balance",
         "fees",
+        "maker_closed",
         "maker_fee",
         "own_fees",
         "quote_asset",
         "quote_decimals",
         "quote_divisor",
         "quote_factor",
+        "taker_closed",
         "taker_fee",
     )
 
@@ -101,6 +103,8 @@ class Settlement:
         self.own_fees: dict[str, Fees] = {} if before is None else before.own_fees
         self.maker_fee: i64 = 0
         self.taker_fee: i64 = 0
+        self.maker_closed: i64 = 0
+        self.taker_closed: i64 = 0
         # Quantities and notionals become amounts by a factor or by a divisor. The other one is 1.
         quantity_decimals = instrument.quantity_decimals
         notional_decimals = quantity_decimals + instrument.price_decimals

@@ -57,6 +57,8 @@ TRADES_KEPT: Final = 1_000
 _TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
 _HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
 _HEAD_WITH_FEE_ASSETS: Final = array_head(20) + bytes((TRADE,))
+_HEAD_IN_CONTRACT: Final = array_head(22) + bytes((TRADE,))
+_NO_FEE_ASSETS: Final = bytes((NIL, NIL))
 _TRADE: Final = EventKind.TRADE
 _SIDES: Final = {side.value: side for side in Side}
 _REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
@@ -343,6 +345,8 @@ class Journal:
         side: int = taker.side
         if settlement is None:
             out.write(_TRADE_HEAD)
+        elif settlement.contract is not None:
+            out.write(_HEAD_IN_CONTRACT)
         else:
             out.write(_HEAD_WITH_FEES if settlement.base_fee_balance is None else _HEAD_WITH_FEE_ASSETS)
         out.write(book.listing.text)
@@ -361,6 +365,10 @@ class Journal:
             if settlement.base_fee_balance is not None:
                 out.write(encode_plain(_fee_asset(settlement, maker)))
                 out.write(encode_plain(_fee_asset(settlement, taker)))
+            elif settlement.contract is not None:
+                out.write(_NO_FEE_ASSETS)
+                write_integer(out, settlement.maker_closed)
+                write_integer(out, settlement.taker_closed)
         if self._is_call:
             self._call_trades.append(self._last_trade(book, maker, taker, price, quantity, in_auction))
         else:
@@ -394,6 +402,8 @@ class Journal:
             None if settlement is None else Number(settlement.taker_fee, _fee_decimals(settlement, taker)),
             _fee_asset(settlement, maker),
             _fee_asset(settlement, taker),
+            None if settlement is None or settlement.contract is None else settlement.maker_closed,
+            None if settlement is None or settlement.contract is None else settlement.taker_closed,
         )
 
     def filled(self, order: Order) -> None:

@@ -293,7 +293,16 @@ class OrderBook:
     def untouched(self) -> Touched:
         """The book as it is now, with no events and no changes."""
         instrument = self.listing.instrument
-        return Touched(self.symbol, self.sequence + 1, self.sequence, instrument, self.phase, self.indication)
+        touched = Touched(self.symbol, self.sequence + 1, self.sequence, instrument, self.phase, self.indication)
+        if self.listing.is_contract:
+            touched.settlement_price = self.settlement_price
+        return touched
+
+    @property
+    def settlement_price(self) -> int | None:
+        """None unless it is a contract that was settled."""
+        contract = self.listing.contract
+        return None if contract is None else contract.settlement_price
 
     def touched(self) -> Touched:
         """What the entry at work has done to this book."""

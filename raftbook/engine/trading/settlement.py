@@ -54,11 +54,11 @@ def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quant
         _move(settlement, taker, traded, cost, taker_fee)
         _move(settlement, maker, traded, cost, maker_fee)
     elif maker.side == SELL:
-        _stake(settlement, contract, taker, quantity, price, taker_fee)
-        _stake(settlement, contract, maker, -quantity, price, maker_fee)
+        settlement.taker_closed = _stake(settlement, contract, taker, quantity, price, taker_fee)
+        settlement.maker_closed = _stake(settlement, contract, maker, -quantity, price, maker_fee)
     else:
-        _stake(settlement, contract, maker, quantity, price, maker_fee)
-        _stake(settlement, contract, taker, -quantity, price, taker_fee)
+        settlement.maker_closed = _stake(settlement, contract, maker, quantity, price, maker_fee)
+        settlement.taker_closed = _stake(settlement, contract, taker, -quantity, price, taker_fee)
     maker.hold()
     if taker.level is not None:
         taker.hold()
@@ -81,11 +81,13 @@ def _move(settlement: Settlement, order: Order, traded: i64, cost: i64, fee: i64
         settlement.base_fee_balance.amount += fee
 
 
-def _stake(settlement: Settlement, contract: Contract, order: Order, bought: i64, price: i64, fee: i64) -> None:
-    """One side of a trade in a contract. The buyer comes first."""
+def _stake(settlement: Settlement, contract: Contract, order: Order, bought: i64, price: i64, fee: i64) -> i64:
+    """One side of a trade in a contract. The buyer comes first. Returns how much of its position it closed."""
     account = order.account
-    contract.trade(contract.position(account.name, account.balance(settlement.quote_asset)), bought, price, fee)
+    position = contract.position(account.name, account.balance(settlement.quote_asset))
+    closed = contract.trade(position, bought, price, fee)
     settlement.fee_balance.amount += fee
+    return closed
 
 
 def refusal_in_contract(

@@ -1,4 +1,4 @@
-"""What a trade or a transfer moves. It follows from the event, without the engine's settlement. Pure.
+"""What a trade, a transfer or a payout moves. It follows from the event, without the engine's settlement. Pure.
 
 The assets and the fee account of an instrument never change, nor do the decimals of its assets. So today's instruments
 and assets explain every earlier trade.
@@ -9,19 +9,20 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from raftbook.vocabulary.events import Trade, TransferEvent
+from raftbook.vocabulary.events import PositionEvent, Trade, TransferEvent
 from raftbook.vocabulary.records import AssetRecord, Instrument
-from raftbook.vocabulary.types import FeeAsset, Number, Side, TransferType
+from raftbook.vocabulary.types import POWERS_OF_TEN, FeeAsset, Number, Side, TransferType
 
 TRADE: Final = "trade"
 FEE: Final = "fee"
+SETTLEMENT: Final = "settlement"
 
 
 class Change(NamedTuple):
     """An account got `amount` of an asset, or paid it if that is negative. It has the decimals that the asset had then.
 
-    `cause` is TRADE, FEE or the `op` of a transfer. `order_id` is the account's own order, so a fee that it collects
-    has none. `other_account` is the other side of a `transfer`.
+    `cause` is TRADE, FEE, SETTLEMENT or the `op` of a transfer. `order_id` is the account's own order, so a fee that it
+    collects has none. `other_account` is the other side of a `transfer`.
     """
 
     account: str
@@ -44,20 +45,30 @@ def fee_of(trade: Trade, instrument: Instrument, *, is_taker: bool) -> tuple[Num
     return None if fee is None or asset is None else (fee, asset)
 
 
+def width_of(instrument: Instrument) -> int:
+    """Of a contract, in the unit of its prices."""
+    return (instrument.cap_price or 0) - instrument.floor
+
+
 def changes_by_trade(trade: Trade, instrument: Instrument, assets: Mapping[str, AssetRecord]) -> list[Change]:
-    """The base asset, the quote asset, the taker's fee and the maker's. An amount of zero is left out."""
+    """The base asset, the quote asset, the taker's fee and the maker's. An amount of zero is left out.
+
+    In a contract, each side first pays its stake into the collateral, less what it gets back. The buyer comes first.
+    """
     base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
     taker_fee, maker_fee = fee_of(trade, instrument, is_taker=True), fee_of(trade, instrument, is_taker=False)
-    if base is None or quote is None or fee_account is None or taker_fee is None or maker_fee is None:
+    if quote is None or fee_account is None or taker_fee is None or maker_fee is None:
         return []
     taker, maker = (trade.taker_account, trade.taker_order_id), (trade.maker_account, trade.maker_order_id)
     buyer, seller = (taker, maker) if trade.taker_side is Side.BUY else (maker, taker)
     quantity = Number(trade.quantity, instrument.quantity_decimals)
     cost = Number(trade.price * trade.quantity, instrument.price_decimals + instrument.quantity_decimals)
-    changes = []
+    changes = _stakes(trade, instrument, assets[quote]) if base is None else []
+    exchanged = (
+        () if base is None else ((TRADE, seller, buyer, (quantity, base)), (TRADE, buyer, seller, (cost, quote)))
+    )
     for cause, payer, payee, (amount, asset) in (
-        (TRADE, seller, buyer, (quantity, base)),
-        (TRADE, buyer, seller, (cost, quote)),
+        *exchanged,
         (FEE, taker, (fee_account, None), taker_fee),
         (FEE, maker, (fee_account, None), maker_fee),
     ):
@@ -68,6 +79,29 @@ def changes_by_trade(trade: Trade, instrument: Instrument, assets: Mapping[str, 
             changes.append(Change(payer[0], asset, Number(-units, decimals), cause, payer[1]))
             changes.append(Change(payee[0], asset, Number(units, decimals), cause, payee[1]))
     return changes
+
+
+def _stakes(trade: Trade, instrument: Instrument, quote: AssetRecord) -> list[Change]:
+    taker = trade.taker_account, trade.taker_order_id, trade.taker_closed_quantity
+    maker = trade.maker_account, trade.maker_order_id, trade.maker_closed_quantity
+    buyer, seller = (taker, maker) if trade.taker_side is Side.BUY else (maker, taker)
+    width, changes = width_of(instrument), []
+    for (account, order_id, closed), stake in ((buyer, trade.price), (seller, width - trade.price)):
+        assert closed is not None, "a trade in a contract says what it closes"
+        if got := amount_of(width * closed - stake * trade.quantity, instrument, quote):
+            changes.append(Change(account, quote.asset, Number(got, quote.decimals), TRADE, order_id))
+    return changes
+
+
+def amount_of(notional: int, instrument: Instrument, quote: AssetRecord) -> int:
+    """In units of the quote asset. It is exact, since a tick times a lot is a whole number of them."""
+    notional_decimals = instrument.price_decimals + instrument.quantity_decimals
+    return notional * POWERS_OF_TEN[quote.decimals] // POWERS_OF_TEN[notional_decimals]
+
+
+def changes_by_payout(event: PositionEvent) -> list[Change]:
+    """An amount of zero is left out."""
+    return [Change(event.account, event.asset, event.amount, SETTLEMENT)] if event.amount.mantissa else []
 
 
 def changes_by_transfer(event: TransferEvent) -> list[Change]:

@@ -1,4 +1,4 @@
-"""What many trades and transfers have moved together, by account. Pure.
+"""What many trades, transfers and payouts have moved together, by account. Pure.
 
 A trade does not name its assets or its fee account, and the history has no instruments. So trades are added up by
 symbol, and `in_assets` turns the sums into amounts when somebody asks. The *row* of an account has:
@@ -6,7 +6,8 @@ symbol, and `in_assets` turns the sums into amounts when somebody asks. The *row
 | key | what the account got; negative if it paid |
 |---|---|
 | a symbol | quantity, notional, fees of buyers, fees of sellers |
-| `=` and an asset | the amount of its transfers, in fine units |
+| a contract | the same, and how many widths: one for each unit that it closed, less one for each that it sold |
+| `=` and an asset | the amount of its transfers and payouts, in fine units |
 
 The row COLLECTED has the fees of each symbol, as its fee account got them. *Fine units* have MAX_DECIMALS decimals,
 since an asset can get other decimals.
@@ -19,13 +20,13 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from raftbook.history.money.movements import buyers_fee_asset, changes_by_transfer
+from raftbook.history.money.movements import Change, buyers_fee_asset, width_of
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.types import MAX_DECIMALS, POWERS_OF_TEN
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from raftbook.vocabulary.events import TransferEvent
     from raftbook.vocabulary.records import AssetRecord, Instrument
 
 COLLECTED: Final = "%"
@@ -49,17 +50,21 @@ class Sums:
     def __init__(self) -> None:
         self.rows: dict[str, dict[str, list[int]]] = {}
 
-    def add_fill(self, account: str, symbol: str, quantity: int, price: int, fee: int) -> None:
-        """One side of a trade that was backed by money. The quantity of a seller is negative."""
-        own, collected = self._entry(account, symbol, 4), self._entry(COLLECTED, symbol, 4)
+    def add_fill(self, account: str, symbol: str, quantity: int, price: int, fee: int, closed: int) -> None:
+        """One side of a trade with money. The quantity of a seller is negative. `closed` is NONE outside contracts."""
+        length = 4 if closed == NONE else 5
+        own, collected = self._entry(account, symbol, length), self._entry(COLLECTED, symbol, length)
+        if closed != NONE:
+            own[4] += closed + min(0, quantity)
         own[0] += quantity
         own[1] -= quantity * price
         of_side = 2 if quantity > 0 else 3
         own[of_side] -= fee
         collected[of_side] += fee
 
-    def add_transfer(self, event: TransferEvent) -> None:
-        for change in changes_by_transfer(event):
+    def add_changes(self, changes: list[Change]) -> None:
+        """Those of a transfer or a payout."""
+        for change in changes:
             entry = self._entry(change.account, _OF_ASSET + change.asset, 1)
             entry[0] += fine_units(change.amount.mantissa, change.amount.decimals)
 
@@ -100,11 +105,16 @@ class Sums:
 
 def _amounts(values: list[int], instrument: Instrument, assets: Mapping[str, AssetRecord]) -> list[tuple[str, int]]:
     base, quote, of_buyers = instrument.base_asset, instrument.quote_asset, buyers_fee_asset(instrument)
-    if base is None or quote is None or of_buyers is None:
+    if quote is None or of_buyers is None:
         return []
+    notional_decimals = instrument.quantity_decimals + instrument.price_decimals
+    if base is None:
+        received = quote, fine_units(values[4] * width_of(instrument), notional_decimals)
+    else:
+        received = base, fine_units(values[0], instrument.quantity_decimals)
     return [
-        (base, fine_units(values[0], instrument.quantity_decimals)),
-        (quote, fine_units(values[1], instrument.quantity_decimals + instrument.price_decimals)),
+        received,
+        (quote, fine_units(values[1], notional_decimals)),
         (of_buyers, fine_units(values[2], assets[of_buyers].decimals)),
         (quote, fine_units(values[3], assets[quote].decimals)),
     ]

@@ -17,6 +17,7 @@ from raftbook.config.cluster_file import parse_config
 from raftbook.doors.fix.door import FixDoor
 from raftbook.errors import NoQuorumError
 from raftbook.json_format import decimal_text
+from raftbook.json_format.numbers import price_text
 from raftbook.listening import ListenAddress
 from raftbook.logs import configure_logs
 from raftbook.member.storage_folder import StorageFolder
@@ -127,7 +128,7 @@ class Node:
     async def status(self) -> dict[str, object]:
         service = self._service
         lasts = {
-            symbol: book.last_price / 10**book.instrument.price_decimals
+            symbol: (book.last_price + book.instrument.floor) / 10**book.instrument.price_decimals
             for symbol, book in service.state.exchange.books.items()
             if book.last_price is not None
         }
@@ -154,7 +155,7 @@ def _told(order: OrderState, instrument: Instrument) -> str:
     """Such as `bot sl-1: sell 0.5 BTCUSDT stop, stop price 57000.00, filled (0.5 traded)`."""
     quantity = partial(decimal_text, decimals=instrument.quantity_decimals)
     prices = {"price": order.price, "stop price": order.stop_price}
-    terms = [f"{name} {decimal_text(price, instrument.price_decimals)}" for name, price in prices.items() if price]
+    terms = [f"{name} {price_text(price, instrument)}" for name, price in prices.items() if price]
     what = f"{order.side.label} {quantity(order.quantity)} {order.symbol} {order.order_type.label}"
     status = f"{order.status.label} ({quantity(order.filled_quantity)} traded)"
     return f"{order.account} {order.client_order_id}: {', '.join([what, *terms, status])}"

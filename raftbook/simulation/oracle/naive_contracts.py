@@ -82,11 +82,16 @@ class NaiveContract:
         )
         return position + buys <= LARGEST and position - sells >= -LARGEST
 
+    def closed_by(self, order: NaiveOrder, quantity: int) -> int:
+        """How much of its account's position a trade of the order would close."""
+        position = self.positions.get(order.command.account, 0)
+        return min(quantity, max(0, -position if order.buys else position))
+
     def trade(self, order: NaiveOrder, price: int, quantity: int, fee: int) -> int:
         """One side of a trade. Returns what its account pays, less what it gets back."""
         account, direction = order.command.account, 1 if order.buys else -1
         position = self.positions.get(account, 0)
-        closed = min(quantity, max(0, -direction * position))
+        closed = self.closed_by(order, quantity)
         pays = self.stake(price, quantity, buys=order.buys) + fee - self._width_times(closed)
         self.positions[account] = position + direction * quantity
         self.paid[account] = _capped(self.paid.get(account, 0) + pays)

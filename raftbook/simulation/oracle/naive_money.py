@@ -160,7 +160,7 @@ class NaiveMoney:
             refuse_unless(amount <= self._balances[key] + self._credit_limits[key], Reason.INSUFFICIENT_FUNDS)
 
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
-        """Both have traded. Returns the fees of maker and taker, and their assets where the trade names them."""
+        """Both have traded. Returns the fields of the trade from the fee of the maker on."""
         book = self._records.book_of(taker)
         instrument = book.instrument
         base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
@@ -170,10 +170,18 @@ class NaiveMoney:
             contract = self.contracts[instrument.symbol]
             stake = contract.smaller_stake(price, quantity)
             paid = dict(zip((maker, taker), _fees(maker, stake, taker, stake), strict=True))
+            closed = {}
             for order in (maker, taker) if maker.buys else (taker, maker):
+                closed[order] = contract.closed_by(order, quantity)
                 self._balances[order.command.account, quote] -= contract.trade(order, price, quantity, paid[order])
                 self._balances[fee_account, quote] += paid[order]
-            return tuple(Number(fee, contract.decimals) for fee in paid.values())
+            return (
+                *(Number(fee, contract.decimals) for fee in paid.values()),
+                None,
+                None,
+                closed[maker],
+                closed[taker],
+            )
         amounts = {quote: self.cost(book, price, quantity), base: self._in_base(book, quantity)}
         of_maker, of_taker = (base if order.buys and instrument.fee_asset else quote for order in (maker, taker))
         maker_fee, taker_fee = _fees(maker, amounts[of_maker], taker, amounts[of_taker])

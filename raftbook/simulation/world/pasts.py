@@ -13,7 +13,7 @@ from raftbook.history.store import Store, decompress
 from raftbook.vocabulary.execution import EntryResult
 
 _QUESTIONS: Final[tuple[Question, ...]] = (
-    *(Find(what, 100_000) for what in ("trades", "fills", "orders", "transfers")),
+    *(Find(what, 100_000) for what in ("trades", "fills", "orders", "transfers", "settlements")),
     FindCandles("ACME", "1m", 1_000),
 )
 

@@ -17,6 +17,7 @@ from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls, client_context
 from raftbook.vocabulary.commands import CancelAll, RevokeKey, SetStatus
 from raftbook.vocabulary.types import Number, Side, TradingStatus
+from tests.engine.script_commands import parse_command
 from tests.support.certificates import files_of, make_certificates
 from tests.support.fix_text import has
 from tests.support.fix_venue import Venue
@@ -69,6 +70,21 @@ async def test_requests_and_their_answers():
         assert (has(first, "393=101|893=N|146=100"), has(last, "893=Y|146=1")) == (True, True)
         both = await client.ask("35=V|262=c|263=0|264=0|267=1|269=0|146=2|55=S1|55=S2")
         assert both == ["35=W|262=c|55=S1|268=0", "35=W|262=c|55=S2|268=0"]
+
+
+async def test_a_contract_has_its_real_prices_and_leaves_the_list_when_it_ends():
+    units = "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"
+    lines = ("asset EUR decimals=2", f"instrument POWER {units} quote=EUR floor=-5 cap=20", "a deposits 9 EUR ref=r")
+    async with Venue() as venue:
+        client = await venue.log_on()
+        venue.node.execute(*map(parse_command, (*lines, "a buy 1 POWER @ -2 id=a")))
+        (book,) = await client.ask("35=V|262=c|263=0|264=0|267=1|269=0|146=1|55=POWER")
+        (listed,) = await client.ask("35=x|320=l|559=0|55=POWER")
+        assert has(book, "270=-2.00")
+        assert has(listed, "58=tick_size=0.01 floor_price=-5.00 cap_price=20.00")
+        venue.node.execute(SetStatus("POWER", TradingStatus.ENDED))
+        assert await client.ask("35=e|324=s|55=POWER|263=0") == ["35=f|324=s|55=POWER|326=4"]
+        assert has(*await client.ask("35=x|320=l|559=4"), "393=1|55=ACME")
 
 
 async def test_books_of_every_depth_follow_the_exchange():

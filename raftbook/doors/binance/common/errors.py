@@ -143,6 +143,7 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.INSUFFICIENT_FUNDS: Fault(400, -2010, "Account has insufficient balance for requested action."),
     Reason.INSTRUMENT_HALTED: _NO_MARKET,
     Reason.INSTRUMENT_CLOSED: _NO_MARKET,
+    Reason.INSTRUMENT_ENDED: _NO_MARKET,
     Reason.INSTRUMENT_IN_AUCTION: _NO_MARKET,
     Reason.DUPLICATE_CLIENT_ORDER_ID: DUPLICATE,
     Reason.WOULD_TRIGGER: Fault(400, -2010, "Order would trigger immediately."),

@@ -31,6 +31,7 @@ STATUSES: Final[Mapping[TradingStatus, str]] = {
     TradingStatus.HALTED: "CANCEL_ONLY",
     TradingStatus.AUCTION: "HALT",
     TradingStatus.CLOSED: "BREAK",
+    TradingStatus.ENDED: "BREAK",
 }
 _NO_LIMIT: Final = 9_000_000_000
 """For `maxPrice`, `maxQty` and `maxNotional`. Clients read them as numbers, and some have no larger ones."""

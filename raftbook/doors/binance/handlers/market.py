@@ -37,7 +37,7 @@ Write = Callable[[Instrument], Json]
 """Makes what an answer says of one instrument."""
 
 
-SYMBOL_STATUS: Final = matching("|".join([*market_shapes.STATUSES.values(), "END_OF_DAY"]))._replace(
+SYMBOL_STATUS: Final = matching("|".join([*dict.fromkeys(market_shapes.STATUSES.values()), "END_OF_DAY"]))._replace(
     fault=INVALID_STATUS
 )
 """No instrument here has the last one."""

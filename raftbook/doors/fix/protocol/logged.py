@@ -209,7 +209,7 @@ class LoggedSession:
         elif message.kind == kinds.ORDER_MASS_STATUS_REQUEST:
             self._session.send(mass_status(message, exchange, kept))
         elif message.kind == kinds.SECURITY_LIST_REQUEST:
-            self._session.send(security_lists(message, exchange.instruments))
+            self._session.send(security_lists(message, exchange.books))
         else:
             return False
         return True

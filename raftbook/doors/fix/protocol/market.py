@@ -11,11 +11,12 @@ from typing import Final, NamedTuple
 
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import SOH, Field, Message, Outgoing, outgoing, written
-from raftbook.engine.state.order_book import BookSide
+from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.feed import Feed
 from raftbook.feed.netting import quantities_before
 from raftbook.feed.symbol_feed import FeedUpdate
 from raftbook.json_format import decimal_text
+from raftbook.json_format.numbers import price_text
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import TradingStatus
 
@@ -50,6 +51,7 @@ _STATUSES: Final = {
     TradingStatus.AUCTION: 21,
     TradingStatus.HALTED: 2,
     TradingStatus.CLOSED: 18,
+    TradingStatus.ENDED: 4,
     None: 20,
 }
 
@@ -181,7 +183,7 @@ class BookChannel(NamedTuple):
 
 def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, Field]:
     return (
-        (tags.MD_ENTRY_PX, decimal_text(price, instrument.price_decimals)),
+        (tags.MD_ENTRY_PX, price_text(price, instrument)),
         (tags.MD_ENTRY_SIZE, decimal_text(quantity, instrument.quantity_decimals)),
     )
 
@@ -262,13 +264,17 @@ class StatusChannel(NamedTuple):
         return outgoing(kinds.SECURITY_STATUS, *names, (tags.SECURITY_TRADING_STATUS, _STATUSES[status]))
 
 
-def security_lists(message: Message, instruments: Mapping[str, Instrument]) -> Iterator[Outgoing]:
-    """The answer to a SecurityListRequest. Raises FieldError at once, and makes each part when it is asked for."""
+def security_lists(message: Message, books: Mapping[str, OrderBook]) -> Iterator[Outgoing]:
+    """The answer to a SecurityListRequest, without instruments that have ended.
+
+    Raises FieldError at once, and makes each part when it is asked for.
+    """
     request_id = message.name(tags.SECURITY_REQ_ID)
     list_type = message.choice(tags.SECURITY_LIST_REQUEST_TYPE, _LIST_TYPES)
-    found = [*instruments.values()] if list_type == _ALL_SECURITIES else []
-    if list_type == _BY_SYMBOL and (symbol := message.text(tags.SYMBOL)) in instruments:
-        found.append(instruments[symbol])
+    named = [*books.values()] if list_type == _ALL_SECURITIES else []
+    if list_type == _BY_SYMBOL and (symbol := message.text(tags.SYMBOL)) in books:
+        named.append(books[symbol])
+    found = [book.instrument for book in named if book.status is not TradingStatus.ENDED]
     result = _VALID if found else _NONE_FOUND if list_type in (_BY_SYMBOL, _ALL_SECURITIES) else _UNSUPPORTED
 
     def part(first: int) -> Outgoing:
@@ -288,12 +294,16 @@ def security_lists(message: Message, instruments: Mapping[str, Instrument]) -> I
 
 
 def _described(instrument: Instrument) -> list[Field]:
-    """FIX 4.4 has no tag for the tick size."""
+    """FIX 4.4 has no tags for the tick size, the floor and the cap."""
+    prices = {name: getattr(instrument, name) for name in ("tick_size", "floor_price", "cap_price")}
+    terms = [
+        f"{name}={decimal_text(one, instrument.price_decimals)}" for name, one in prices.items() if one is not None
+    ]
     least, decimals = instrument.min_quantity, instrument.quantity_decimals
     return [
         (tags.SYMBOL, instrument.symbol),
         (tags.CURRENCY, instrument.quote_asset),
         (tags.ROUND_LOT, decimal_text(instrument.lot_size, decimals)),
         (tags.MIN_TRADE_VOL, None if least is None else decimal_text(least, decimals)),
-        (tags.TEXT, f"tick_size={decimal_text(instrument.tick_size, instrument.price_decimals)}"),
+        (tags.TEXT, " ".join(terms)),
     ]

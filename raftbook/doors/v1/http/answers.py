@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_type_hints
 
 from msgspec import UNSET, Struct, UnsetType
 
-from raftbook.json_format.answers import Candle, DecimalText, Digest, Level, Report, StatusWord, struct_of
+from raftbook.json_format.answers import (
+    Candle,
+    Digest,
+    Level,
+    Report,
+    SignedDecimalText,
+    StatusWord,
+    struct_of,
+)
 from raftbook.node.status import NodeStatus, PeerStatus
 from raftbook.vocabulary.fields import Account, Count, Index, Symbol, Time, without_none
 
@@ -163,7 +171,7 @@ class Certificate(Struct, kw_only=True, forbid_unknown_fields=True):
 class Day(Candle, kw_only=True, forbid_unknown_fields=True):
     """The trades of a day. `notional` divided by `volume` is their average price."""
 
-    notional: DecimalText
+    notional: SignedDecimalText
 
 
 class Ticker(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -177,7 +185,7 @@ class Ticker(Struct, kw_only=True, forbid_unknown_fields=True):
     sequence: Index
     best_bid: Level | UnsetType = UNSET
     best_ask: Level | UnsetType = UNSET
-    last_price: DecimalText | UnsetType = UNSET
+    last_price: SignedDecimalText | UnsetType = UNSET
     bid_levels: Index
     ask_levels: Index
     resting_orders: Index

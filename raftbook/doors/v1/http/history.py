@@ -1,4 +1,4 @@
-"""Endpoints about the past: trades, fills, transfers and ledgers, page by page. order_reads.py has ended orders."""
+"""Endpoints about the past: trades, fills, transfers, settlements and ledgers. order_reads.py has ended orders."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from raftbook.history.questions import CLOSES, TAKER, Checksum, Find, FindChecks
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import Json, decimal_text, trade_to_json
 from raftbook.json_format import answers as documents
-from raftbook.json_format.numbers import number_text
+from raftbook.json_format.numbers import number_text, price_text
 from raftbook.json_format.report_text import event_text
 from raftbook.server.formats.problems import malformed
 from raftbook.server.formats.slices import Items
@@ -67,7 +67,7 @@ _CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum f
 _CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
 _OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
 _TAG: Final = "History"
-_What = Literal["trades", "fills", "orders", "transfers"]
+_What = Literal["trades", "fills", "orders", "transfers", "settlements"]
 
 
 async def answer_from_history(
@@ -158,7 +158,7 @@ class HistoryHandlers(Handlers):
             "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
             "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
             "side": (Side.BUY if bought else Side.SELL).label,
-            "price": decimal_text(trade.price, instrument.price_decimals),
+            "price": price_text(trade.price, instrument),
             "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
             "liquidity": "taker" if is_taker else "maker",
         }
@@ -168,6 +168,8 @@ class HistoryHandlers(Handlers):
             json["auction"] = True
         if answer.note & CLOSES:
             json["closes_order"] = True
+        if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
+            json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
         return json
 
     @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
@@ -201,10 +203,23 @@ class HistoryHandlers(Handlers):
         )
 
     @read_endpoint(
+        "/v1/settlements", list[documents.PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_settlements(self, request: Request, query: Query) -> Answer:
+        """What accounts got for their positions when contracts were settled, and their final profit.
+
+        Without `account`, the answer has the settlements of all accounts that the caller's key is for.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(
+            self._desk, query, "settlements", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
+        )
+
+    @read_endpoint(
         "/v1/ledger", list[documents.LedgerLine], query=(_OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
     )
     async def list_ledger(self, request: Request, query: Query) -> Answer:
-        """Every movement of one account's money, with the balance after it: trades, fees and transfers.
+        """Every movement of one account's money, with the balance after it: trades, fees, transfers, settlements.
 
         The latest line of an asset has the balance of `GET /v1/balances` at the same log index.
         """

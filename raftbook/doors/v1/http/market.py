@@ -29,6 +29,7 @@ from raftbook.history.questions import Candles, Days, Find, FindCandles, FindDay
 from raftbook.json_format import Json, book_to_json, decimal_text, instrument_to_json, trade_to_json
 from raftbook.json_format import answers as documents
 from raftbook.json_format.market import candle_to_json, candles_to_json, level3_order_to_json
+from raftbook.json_format.numbers import price_text
 from raftbook.market_data.candles import CANDLE_INTERVALS
 from raftbook.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.records import Instrument
@@ -204,9 +205,9 @@ def _ticker(feed: Feed, symbol: str, days: Days) -> Json:
     json: Json = {"symbol": symbol, "status": book.status.label, "sequence": book.sequence}
     for name, level in (("best_bid", book.bids.best), ("best_ask", book.asks.best)):
         if level is not None:
-            json[name] = [decimal_text(level.price, prices), decimal_text(level.quantity, quantities)]
+            json[name] = [price_text(level.price, book.instrument), decimal_text(level.quantity, quantities)]
     if book.last_price is not None:
-        json["last_price"] = decimal_text(book.last_price, prices)
+        json["last_price"] = price_text(book.last_price, book.instrument)
     json |= {
         "bid_levels": len(book.bids.levels),
         "ask_levels": len(book.asks.levels),
@@ -216,6 +217,6 @@ def _ticker(feed: Feed, symbol: str, days: Days) -> Json:
         if candle is not None:
             json[name] = {
                 **candle_to_json(candle, book.instrument),
-                "notional": decimal_text(candle.notional, prices + quantities),
+                "notional": decimal_text(candle.notional + book.instrument.floor * candle.volume, prices + quantities),
             }
     return json

@@ -33,6 +33,7 @@ _MARKET_PATHS: Final = (
     "/v1/instruments",
     "/v1/ledger",
     "/v1/orders",
+    "/v1/settlements",
     "/v1/tickers",
     "/v1/trades",
     "/v1/transfers",

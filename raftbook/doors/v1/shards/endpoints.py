@@ -71,7 +71,7 @@ class ShardHandlers:
         reads: list[tuple[Handler, tuple[Parameter, ...], tuple[Callable[..., Any], ...]]] = [
             (self._of_symbol, (), (market.book, market.trades, market.candles, market.list_candles)),
             (self._of_shard, (_SHARD,), (history.list_fills, history.list_trades, history.list_transfers)),
-            (self._of_shard, (_SHARD,), (history.list_ledger,)),
+            (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements)),
             (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
             (self._tickers, (), (market.tickers,)),
             (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),

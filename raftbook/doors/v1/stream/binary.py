@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, final
 
 from raftbook.binary_format import ERROR, INSTRUMENT, PENDING
@@ -14,10 +14,12 @@ from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.feeds.outlet import Outlet
 from raftbook.desk.request import SUBMISSION_WAIT_S, Request
 from raftbook.errors import InvalidCommandError, RaftbookError
+from raftbook.json_format import command_to_json
+from raftbook.json_format.decimals import Decimals
 from raftbook.server.formats.frames import binary_frame
 from raftbook.server.formats.problems import problem_json, unexpected
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Malformed
+from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Command, Malformed, NewList
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.records import Instrument
@@ -31,7 +33,9 @@ _OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRA
 class BinaryEntry:
     """It keeps no reference to the Visit, which refers to the door."""
 
-    def __init__(self, outlet: Outlet) -> None:
+    def __init__(self, outlet: Outlet, decimals: Callable[[], Decimals]) -> None:
+        """`decimals` gives what the caller may know of the exchange."""
+        self._decimals = decimals
         self._outlet = outlet
         self._answers = AnswerWriter()
         self._told_symbols: set[str] = set()
@@ -39,7 +43,7 @@ class BinaryEntry:
     def take(self, message: bytes, visit: Visit) -> bool:
         """Enters the valid commands of the message, and refuses the rest. Returns whether there was a valid one."""
         try:
-            requests, invalid = _read(message)
+            requests, invalid = _read(message, self._decimals)
         except InvalidCommandError as error:
             self._refuse(None, error)
             self._flush()
@@ -89,12 +93,12 @@ class BinaryEntry:
             self._answers.report(request_id, writer.shown(report.execution), warning)
 
     def _tell(self, instruments: Mapping[str, Instrument]) -> None:
-        """Events have prices and quantities in the units of their instrument. These never change."""
+        """Events have prices and quantities in the units of their instrument, from its floor. These never change."""
         for symbol, one in instruments.items():
             if symbol not in self._told_symbols:
                 self._told_symbols.add(symbol)
                 units = (one.price_decimals, one.quantity_decimals, one.tick_size, one.lot_size)
-                self._answers.other(INSTRUMENT, symbol, *units)
+                self._answers.other(INSTRUMENT, symbol, *units, *([one.floor] if one.is_contract else []))
 
     def _refuse(self, request_id: object, error: RaftbookError) -> None:
         self._answers.other(ERROR, request_id, problem_json(error))
@@ -105,17 +109,18 @@ class BinaryEntry:
         self._outlet.flush()
 
 
-def _read(message: bytes) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:
+def _read(message: bytes, decimals: Callable[[], Decimals]) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:
     """The valid commands, and the ids of the others with their errors. Raises InvalidCommandError for the whole."""
     requests: list[Request] = []
     invalid: list[tuple[object, RaftbookError]] = []
     for raw in read_requests(message):
         command: Any = read_submission(raw.command)
-        if isinstance(command, EncodedOrder) or isinstance(command, OF_TRADERS):  # noqa: SIM101 (compiled, the first is quick)
+        fault = None if isinstance(command, EncodedOrder) else _fault_of(command, decimals)
+        if fault is None:
             wait_ms: int = raw.wait_ms
             requests.append(Request(command, SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000, raw.request_id))
         elif len(invalid) < MAX_INVALID:
-            invalid.append((raw.request_id, _not_for_this_door(command)))
+            invalid.append((raw.request_id, fault))
         else:
             raise InvalidCommandError(
                 f"no command of this binary message was taken, because more than {MAX_INVALID} are not valid; the "
@@ -124,7 +129,21 @@ def _read(message: bytes) -> tuple[list[Request], list[tuple[object, RaftbookErr
     return requests, invalid
 
 
-def _not_for_this_door(command: object) -> InvalidCommandError:
+def _fault_of(command: Command, decimals: Callable[[], Decimals]) -> InvalidCommandError | None:
     if isinstance(command, Malformed):
         return InvalidCommandError(f"the bytes are not a command ({command.detail}); correct them and send them again")
-    return InvalidCommandError(f"a binary command must be {_OPERATIONS}; send other commands as JSON in a text frame")
+    if not isinstance(command, OF_TRADERS):
+        return InvalidCommandError(
+            f"a binary command must be {_OPERATIONS}; send other commands as JSON in a text frame"
+        )
+    orders: Sequence[object] = command.orders if isinstance(command, NewList) else [command]
+    for order in orders:
+        for field in ("price", "stop_price"):
+            price = getattr(order, field, None)
+            if (
+                price is not None
+                and price.mantissa <= 0
+                and not decimals().may_be_for_contract(command_to_json(command))
+            ):
+                return InvalidCommandError(f"{field} must be above zero; only the prices of a contract can be lower")
+    return None

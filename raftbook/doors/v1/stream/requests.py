@@ -26,7 +26,7 @@ from raftbook.doors.v1.reading.query import (
 )
 from raftbook.doors.v1.stream.answers import CborId
 from raftbook.errors import InvalidCommandError, ProblemError
-from raftbook.feed import AccountBalances, AccountOrders, Channel, MarketChannel
+from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
 from raftbook.feed.channels import MARKET_CHANNELS
 from raftbook.json_format import (
     MAX_COMMAND_JSON_BYTES,
@@ -36,7 +36,7 @@ from raftbook.json_format import (
 )
 from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import Form, form_of
-from raftbook.json_format.market import BALANCES, ORDERS
+from raftbook.json_format.market import BALANCES, ORDERS, POSITIONS
 from raftbook.near_names import nearest
 from raftbook.server.formats.frames import Encoding
 from raftbook.server.formats.problems import malformed
@@ -45,7 +45,9 @@ from raftbook.vocabulary.fields import alternatives
 MAX_REQUEST_ID_BYTES: Final = 256
 
 _CHANNEL: Final = (
-    choice_parameter("channel", "What to hear of.", (*MARKET_CHANNELS, ORDERS, BALANCES))._replace(required=True),
+    choice_parameter("channel", "What to hear of.", (*MARKET_CHANNELS, ORDERS, BALANCES, POSITIONS))._replace(
+        required=True
+    ),
     SYMBOL,
     ACCOUNT,
 )
@@ -170,18 +172,20 @@ def read_fields(frame: Frame) -> dict[str, Any]:
 
 def channel_in(fields: Mapping[str, Any]) -> Channel:
     name, symbol, account = fields["channel"], fields["symbol"], fields["account"]
-    if name in (ORDERS, BALANCES) and account is None:
+    if name in (ORDERS, BALANCES, POSITIONS) and account is None:
         malformed("account", f"missing; name the account whose {name} you want")
-    if name == BALANCES:
+    if name in (BALANCES, POSITIONS):
         if symbol is not None:
-            malformed("symbol", "balances are of an account; leave it out")
-        return AccountBalances(account)
+            malformed("symbol", f"{name} are of an account; leave it out")
+        return AccountBalances(account) if name == BALANCES else AccountPositions(account)
     if name == ORDERS:
         if fields.get("interval_ms") is not None:
             malformed("interval_ms", "not available for the orders channel, which sends each change at once")
         return AccountOrders(account, symbol)
     if account is not None:
-        malformed("account", f"only the channels orders and balances take an account; leave it out for {name}")
+        malformed(
+            "account", f"only the channels orders, balances and positions take an account; leave it out for {name}"
+        )
     if symbol is None:
         malformed("symbol", f'missing; name the instrument, as in {{"channel":"{name}","symbol":"ACME"}}')
     return MarketChannel(name, symbol)

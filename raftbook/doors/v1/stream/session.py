@@ -34,6 +34,7 @@ from raftbook.doors.v1.stream.requests import (
 )
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
 from raftbook.json_format import OPERATIONS, Json
+from raftbook.json_format.decimals import Decimals
 from raftbook.server.conversation import Socket, Upgrade, is_handshake
 from raftbook.server.formats.frames import Encoding
 from raftbook.server.formats.headers import list_header_of
@@ -71,7 +72,7 @@ class _Session(Session):
 
     def __init__(self, stream: Stream, caller: Caller, socket: Socket, *, is_binary: bool) -> None:
         super().__init__(stream.desk, socket)
-        self._binary = BinaryEntry(self._outlet) if is_binary else None
+        self._binary = BinaryEntry(self._outlet, partial(_decimals, stream.desk, caller)) if is_binary else None
         self._stream = stream
         self._visit = stream.desk.visit(caller, Client(self._outlet, self._answer_commands, self._tell_stale))
         self._deadline = asyncio.get_running_loop().call_later(AUTHENTICATION_S, _end_without_key, caller, socket)
@@ -197,6 +198,11 @@ class _Session(Session):
 
     def _farewell(self) -> Json:
         return {"type": "server_shutdown"}
+
+
+def _decimals(desk: Desk, caller: Caller) -> Decimals:
+    """An error about a price must tell nothing about the state to a caller without a key."""
+    return desk.decimals(caller) if isinstance(desk, NodeDesk) and not caller.lacks_key else Decimals()
 
 
 def _end_without_key(caller: Caller, socket: Socket) -> None:

@@ -58,6 +58,7 @@ NEEDED = {
     "GET /v1/history": Role.READ,
     "GET /v1/instruments": Role.READ,
     "GET /v1/ledger": Role.READ,
+    "GET /v1/settlements": Role.READ,
     "GET /v1/node": Role.READ,
     "GET /v1/orders": Role.READ,
     "GET /v1/orders/by-client-id/{account}/{client_order_id}": Role.READ,
