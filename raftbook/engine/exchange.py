@@ -206,8 +206,8 @@ class Exchange(State):
         self.sessions = Sessions()
 
     # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. A contract's
-    # prices count from its floor. An argument that
-    # no node would take raises TypeError or ValueError, and nothing changes. A refusal is an outcome.
+    # prices count from its floor. An argument that no node would take raises TypeError or ValueError, and nothing
+    # changes. A refusal is an outcome.
 
     def add_instrument(
         self,

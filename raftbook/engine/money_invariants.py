@@ -59,9 +59,10 @@ def check_money(state: State) -> None:
             # As variables of type int: compiled, the sums would be bound to 64 bits with what they add.
             amount: int = balance.amount
             credit_limit: int = balance.credit_limit
+            of_balance: int = balance.held
             of_orders = held.pop(asset, 0)
             require(credit_limit >= 0, f"account {name}: no credit limit is negative")
-            require(balance.held == of_orders, f"account {name}: it holds what its orders need of {asset}")
+            require(of_balance == of_orders, f"account {name}: it holds what its orders need of {asset}")
             require(amount + credit_limit >= of_orders, f"account {name}: no less than nothing is free of {asset}")
             totals[asset] += amount
             credit[asset] += credit_limit
@@ -92,11 +93,11 @@ def _held_by_orders(account: Account, held: dict[str, int]) -> dict[str, int]:
             if order is order.order_list.orders[0]:
                 _add_held_by_list(held, order.order_list, settlement)
             continue
-        needed = settlement.needed(order.side, order.price, order.leaves_quantity, fees)
+        needed: int = settlement.needed(order.side, order.price, order.leaves_quantity, fees)
         if needed == NONE or order.held != needed:
             raise broken_by(order, "it holds what it needs")
         asset = settlement.asset_of(order.side)
-        held[asset] = held.get(asset, 0) + order.held
+        held[asset] = held.get(asset, 0) + needed
     return held
 
 

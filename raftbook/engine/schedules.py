@@ -125,7 +125,7 @@ def next_step(book: OrderBook, time: int) -> Step | None:
     if calendar is None or book.phase == ENDED:
         return None
     batch_at = _batch_at(book, calendar, time) if book.phase == AUCTION and has_work(book) else _NEVER
-    times = [_phase_at(book, calendar), batch_at, _calm_at(book, calendar), calendar.schedule.end_time or _NEVER]
+    times = [_phase_at(book, calendar), batch_at, _calm_at(book, calendar), _end_at(calendar)]
     first = min(times)
     return None if first >= _NEVER else Step(first, book.place, _KINDS[times.index(first)], book.symbol)
 
@@ -149,12 +149,17 @@ def _calm_at(book: OrderBook, calendar: Calendar) -> int:
     return _NEVER if since == NONE or duration_s is None else since + duration_s * SECOND_NS
 
 
+def _end_at(calendar: Calendar) -> int:
+    end_time = calendar.schedule.end_time
+    return _NEVER if end_time is None else end_time
+
+
 def coming_steps(book: OrderBook, time: int) -> Iterator[tuple[int, TradingStatus]]:
     """When the clock will change the status or uncross, and the status afterwards. Of batches, it has only the next."""
     calendar = book.calendar
     if calendar is None or book.phase == ENDED:
         return
-    end = calendar.schedule.end_time or _NEVER
+    end = _end_at(calendar)
     for at, status in _coming_changes(book, calendar, time):
         if at > min(end, MAX_INTEGER):
             break

@@ -440,9 +440,9 @@ def _restore_lists(waiting: list[Order]) -> dict[int, OrderList]:
         lists[list_id].add(order)
     for list_id, order_list in lists.items():
         let_others_run()
-        is_backed = order_list.listing.settlement is not None
+        is_spot = order_list.listing.is_spot
         if any(order.listing is not order_list.listing for order in order_list.orders) or (
-            is_backed and max(order_list.needed(BUY, {}), order_list.needed(SELL, {})) > MAX_INTEGER
+            is_spot and max(order_list.needed(BUY, {}), order_list.needed(SELL, {})) > MAX_INTEGER
         ):
             raise ValueError(f"snapshot: list {list_id} is of several instruments, or holds more than there can be")
         order_list.hold()

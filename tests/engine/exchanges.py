@@ -161,6 +161,32 @@ def listed_exchange() -> Exchange:
         carol sell 1 SHUT @ 5 id=fills
         uncross SHUT closed
     """
+    return exchange_after(lines)
+
+
+def venue_exchange() -> Exchange:
+    """Level 4: POWER has positions, orders, a list and a schedule, and is in a volatility auction. RAIN is settled."""
+    units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD"
+    return exchange_after(f"""
+        level 4
+        asset USD decimals=2
+        instrument POWER {units} floor=-50 cap=50 price_band=10 taker=1
+        instrument RAIN {units} floor=0 cap=10
+        alice deposits 2000 USD ref=d
+        bob deposits 2000 USD ref=d
+        schedule POWER days=thu,fri holidays=1970-01-02 volatility=60 end=3d 00:00=trading 17:00=auction/60
+        alice buy 2 POWER @ -1 id=long
+        alice buy 1 POWER @ -30 id=low
+        bob sell 2 POWER @ -1 id=short
+        bob oco POWER id=pair [sell 2 @ 3, sell 2 stop=-20]
+        bob sell 1 POWER market id=stopped
+        status RAIN ended
+        settle RAIN 10
+    """)
+
+
+def exchange_after(lines: str) -> Exchange:
+    """The lines are those of a script."""
     return exchange_of(Entry(0, (Run("n1.1", 1, tuple(map(parse_command, lines.strip().splitlines()))),)))
 
 

@@ -13,6 +13,7 @@ from raftbook.engine import (
     CancelAll,
     Entry,
     Exchange,
+    Instrument,
     OrderStatus,
     OrderType,
     Role,
@@ -25,7 +26,15 @@ from raftbook.engine import (
 from raftbook.engine.state.order import Order
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.types import DAY_NS, NEWEST_LEVEL
-from tests.engine.exchanges import ACME, backed_exchange, limit, listed_exchange, rich_exchange, trading_exchange
+from tests.engine.exchanges import (
+    ACME,
+    backed_exchange,
+    limit,
+    listed_exchange,
+    rich_exchange,
+    trading_exchange,
+    venue_exchange,
+)
 
 
 class TestSnapshot:
@@ -126,6 +135,33 @@ class TestSnapshot:
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
 
+    @pytest.mark.parametrize(
+        ("alteration", "complaint"),
+        [
+            ("power[0][3].reverse()", "each phase must begin later"),
+            ("power[0][5] = 0", "each step was taken when its time had come"),
+            ("power[0][1] = [8]", "Invalid enum value 8"),
+            ("power[1] = 5", "a volatility auction is an auction that has begun"),
+            ("power[2] = 5", "broken invariant"),
+            ("power[3] = 1", "do not count up from 0"),
+            ("power[3] = 0", "each settled contract with holders waits to be paid"),
+            ("power[4][0][1] += 1", "the positions add up to zero"),
+            ("power[4][0][1] += 1; power[4][1][1] -= 1", "its collateral add up to its deposits"),
+            ("power[4][0][1] = 2**62; power[4][1][1] = -(2**62)", "its collateral add up to its deposits"),
+            ("power[4].append(power[4][0])", "are empty, or do not fit it"),
+            ("rain[2] = 11", "at one of its prices"),
+            ("rain[2] = None", "are empty, or do not fit it"),
+            ("snapshot[7][0][0][Instrument._fields.index('cap_price')] = -50", "is no valid contract"),
+            ("snapshot[0] -= 1", "feature level"),
+        ],
+    )
+    def test_it_names_what_is_wrong_with_a_schedule_or_a_contract(self, alteration, complaint):
+        snapshot = copy.deepcopy(venue_exchange().to_snapshot())
+        power, rain = (book[12] for book in snapshot[7])
+        exec(alteration, {"snapshot": snapshot, "power": power, "rain": rain, "Instrument": Instrument})
+        with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
+            Exchange.from_snapshot(snapshot)
+
     def test_one_that_is_used_up_gives_the_same_and_its_orders_go_as_they_are_read(self):
         snapshot = rich_exchange().to_snapshot()
         used = copy.deepcopy(snapshot)
@@ -199,7 +235,7 @@ class TestSnapshot:
         exchange = rich_exchange()
         orders = exchange.orders(open_only=False)
         assert {order.status for order in orders} == set(OrderStatus) - {OrderStatus.REJECTED, OrderStatus.INACTIVE}
-        assert set(exchange.statuses.values()) == set(TradingStatus) - {TradingStatus.CLOSED}
+        assert set(exchange.statuses.values()) == set(TradingStatus) - {TradingStatus.CLOSED, TradingStatus.ENDED}
         assert any(order.visible_quantity < order.leaves_quantity for order in orders)
         assert any(order.quantity < 5 for order in orders if order.client_order_id == "gtd"), "it was decremented"
         assert all(exchange.indication("CALL"))
@@ -215,7 +251,11 @@ class TestSnapshot:
 
     @pytest.mark.parametrize(
         "exchange",
-        [rich_exchange, backed_exchange, pytest.param(listed_exchange, marks=pytest.mark.campaign)],
+        [
+            rich_exchange,
+            backed_exchange,
+            *(pytest.param(more, marks=pytest.mark.campaign) for more in (listed_exchange, venue_exchange)),
+        ],
         ids=lambda exchange: exchange.__name__,
     )
     @pytest.mark.parametrize(
