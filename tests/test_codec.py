@@ -37,6 +37,7 @@ from raftbook.vocabulary.commands import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    ClearBook,
     CreateKey,
     Deposit,
     Entry,
@@ -52,7 +53,10 @@ from raftbook.vocabulary.commands import (
     SetAccountStatus,
     SetCredit,
     SetFees,
+    SetLimits,
+    SetSchedule,
     SetStatus,
+    Settle,
     Tick,
     Transfer,
     Uncross,
@@ -86,6 +90,16 @@ from raftbook.vocabulary.events import (
     Trade,
     TransferEvent,
 )
+from raftbook.vocabulary.fields import (
+    HOLIDAYS,
+    LAST_DAY,
+    LAST_OFFSET_FROM_S,
+    MOST_OFFSET_S,
+    OFFSETS,
+    PHASES,
+    Offset,
+    Phase,
+)
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord
 from raftbook.vocabulary.types import (
     MAX_INTEGER,
@@ -103,6 +117,7 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
     TransferType,
+    Weekday,
 )
 from tests.support.strategies import (
     any_numbers,
@@ -241,6 +256,13 @@ GOLDEN_COMMANDS = [
     (SetCredit("alice", "USD", Number(0, 0)), "86011465616c69636563555344820000f6"),
     (SetAccountStatus("alice", AccountStatus.BLOCKED), "85011565616c69636502f6"),
     (CancelAfter("alice", 60), "85011665616c696365183cf6"),
+    (
+        SetSchedule("A", "Z", (Weekday.MON,), (2,), (Phase(3, TradingStatus.AUCTION, 5),), 6, 7, (Offset(8, -9),)),
+        "8b0118186141615a810181028183030405060781820828f6",
+    ),
+    (Settle("A", Number(-5, 2)), "850118196141822402f6"),
+    (SetLimits("A", Number(0, 0), max_open_orders=3), "8b01181a6141820000f6f6f6f6f603f6"),
+    (ClearBook("A", 5), "8401181b614105"),
 ]
 
 
@@ -272,6 +294,22 @@ def test_the_longest_command_is_not_too_long():
         raw = encode_command(longest)
         assert len(raw) == size_bytes <= MAX_COMMAND_BYTES
         assert decode_command(raw) == longest
+
+
+def test_the_longest_schedule_fits_a_command():
+    longest = SetSchedule(
+        "a" * 24,
+        "z" * 64,
+        tuple(Weekday),
+        (LAST_DAY,) * HOLIDAYS.most,
+        (Phase(86_399, TradingStatus.AUCTION, 86_400),) * PHASES.most,
+        86_400,
+        MAX_INTEGER,
+        (Offset(LAST_OFFSET_FROM_S, -MOST_OFFSET_S),) * OFFSETS.most,
+        MAX_INTEGER,
+    )
+    assert len(encode_command(longest)) <= MAX_COMMAND_BYTES
+    assert decode_command(encode_command(longest)) == longest
 
 
 @given(commands)
@@ -362,8 +400,7 @@ MALFORMED = {
     "a side that is an array": with_field(5, [1]),
     "an order type of later": with_field(6, 5),
     "a time in force of later": with_field(7, 6),
-    "a price of zero": with_field(8, [0, 2]),
-    "a negative price": with_field(8, [-1, 2]),
+    "a price below 63 bits": with_field(8, [-(2**63), 2]),
     "a price beyond 63 bits": with_field(8, [2**63, 2]),
     "a price beyond 64 bits": with_field(8, [2**64, 2]),
     "a price with 19 decimals": with_field(8, [1, 19]),
@@ -381,14 +418,12 @@ MALFORMED = {
     "both names of the order": cbor2.dumps([1, 2, "alice", 1, "a1", None]),
     "order id 0": cbor2.dumps([1, 2, "alice", 0, None, None]),
     "an order id that is true": cbor2.dumps([1, 2, "alice", True, None, None]),
-    "a replace with a price of zero": cbor2.dumps([1, 4, "alice", 1, None, [0, 0], None, None]),
     "decimals of 19": cbor2.dumps([1, 5, "ACME", 19, 0, [1, 2], [1, 0], None]),
     "decimals below zero": cbor2.dumps([1, 5, "ACME", 2, -1, [1, 2], [1, 0], None]),
-    "a status of another number": cbor2.dumps([1, 6, "ACME", 5, None]),
+    "a status of another number": cbor2.dumps([1, 6, "ACME", 6, None]),
     "later fields of which none is set": long_new_order(None, None, None, None),
     "a later field too few": long_new_order([1, 0], None, None),
     "a later field too many": long_new_order([1, 0], None, None, None, None),
-    "a stop price of zero": long_new_order([0, 0], None, None, None),
     "a stop price that is an integer": long_new_order(100, None, None, None),
     "a display quantity of zero": long_new_order(None, [0, 0], None, None),
     "a display quantity beyond 63 bits": long_new_order(None, [2**63, 0], None, None),
@@ -399,7 +434,6 @@ MALFORMED = {
     "a mode of prevention 0": long_new_order(None, None, None, 0),
     "a mode of prevention in words": long_new_order(None, None, None, "none"),
     "a replace with later fields of which none is set": long_replace(None, None, None),
-    "a replace with a stop price of zero": long_replace([0, 0], None, None),
     "a replace with a display quantity below zero": long_replace(None, [-1, 0], None),
     "a replace with an expire time that is text": long_replace(None, None, "1"),
     "limits of which none is set": long_instrument(),
@@ -419,7 +453,10 @@ MALFORMED = {
     "an account status of later": cbor2.dumps([1, 21, "alice", 3, None]),
     "a timeout of more than a day": cbor2.dumps([1, 22, "alice", 86_401, None]),
     "an uncross into a halt": cbor2.dumps([1, 8, "ACME", 2, None]),
-    "an uncross into another auction": cbor2.dumps([1, 8, "ACME", 4, None]),
+    "a holiday after 2148": encode_command(SetSchedule("ACME", holidays=(LAST_DAY + 1,))),
+    "a schedule with an empty array": encode_command(SetSchedule("ACME", days=())),
+    "a phase at 24:00": encode_command(SetSchedule("ACME", phases=(Phase(86_400, TradingStatus.CLOSED),))),
+    "a title of 202 bytes": encode_command(AddInstrument("A", 0, 0, Number(1, 0), Number(1, 0), title="é" * 101)),
     "an uncross into no status": cbor2.dumps([1, 8, "ACME", None, None]),
     "an uncross of no symbol": cbor2.dumps([1, 8, None, 1, None]),
     "a key id in capitals": new_key(key_id="KEY00001"),
@@ -468,6 +505,22 @@ MALFORMED = {
     "a simple value": b"\x83\x01\x07\xf8\x20",
     "a break out of place": b"\xff",
 }
+VALID_FROM_LEVEL_4 = {
+    "a price of zero": with_field(8, [0, 2]),
+    "a negative price": with_field(8, [-1, 2]),
+    "a stop price of zero": long_new_order([0, 0], None, None, None),
+    "a replace with a price of zero": cbor2.dumps([1, 4, "alice", 1, None, [0, 0], None, None]),
+    "a replace with a stop price of zero": long_replace([0, 0], None, None),
+    "the status ended": cbor2.dumps([1, 6, "ACME", 5, None]),
+    "an uncross into another auction": cbor2.dumps([1, 8, "ACME", 4, None]),
+}
+
+
+@pytest.mark.parametrize("raw", VALID_FROM_LEVEL_4.values(), ids=VALID_FROM_LEVEL_4.keys())
+def test_the_values_of_contracts_and_schedules_are_malformed_below_level_4(raw):
+    assert isinstance(decode_command(raw, 3), Malformed)
+    assert encode_command(decode_command(raw)) == raw
+    assert first_level(decode_command(raw)) == 4
 
 
 @pytest.mark.parametrize("raw", MALFORMED.values(), ids=MALFORMED.keys())
@@ -478,7 +531,7 @@ def test_whatever_is_not_exactly_one_valid_command_is_malformed(raw):
 
 
 def test_what_is_wrong_is_said_in_words_that_do_not_depend_on_a_library():
-    assert decode_command(with_field(8, [0, 2])).detail == (
+    assert decode_command(with_field(8, [0, 2]), 3).detail == (
         "price must be [mantissa from 1 to 2**63 - 1, decimals from 0 to 18]"
     )
     assert decode_command(long_new_order(None, None, -1, None)).detail == (
@@ -487,7 +540,7 @@ def test_what_is_wrong_is_said_in_words_that_do_not_depend_on_a_library():
     assert decode_command(long_instrument(max_open_orders=0)).detail == (
         "max_open_orders must be null or an integer from 1 to 2**63 - 1"
     )
-    assert decode_command(cbor2.dumps([1, 8, "ACME", 2, None])).detail == (
+    assert decode_command(cbor2.dumps([1, 8, "ACME", 2, None]), 3).detail == (
         "status behind an uncross must be trading or closed"
     )
     details = {decode_command(raw).detail for raw in MALFORMED.values()}
@@ -815,6 +868,8 @@ events = st.one_of(
             st.none() | identifiers,
             st.none() | positive_integers,
             st.none() | st.just(FeeAsset.RECEIVED),
+            *[st.none() | st.integers(-10, 10)] * 2,
+            st.none() | st.just("José"),
         ),
         st.sampled_from(TradingStatus),
         st.none() | st.sampled_from(Reason),
@@ -882,6 +937,7 @@ COMMAND_TYPES |= {SetStatus: 6, Tick: 7, Uncross: 8, CreateKey: 9, RevokeKey: 10
 COMMAND_TYPES |= {RaiseLevel: 11, AddNode: 12, PromoteNode: 13, RemoveNode: 14}
 COMMAND_TYPES |= {AddAsset: 15, Deposit: 16, Withdraw: 17, Transfer: 18, SetFees: 19, SetCredit: 20}
 COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22, NewList: 23}
+COMMAND_TYPES |= {SetSchedule: 24, Settle: 25, SetLimits: 26, ClearBook: 27}
 
 
 def as_it_stands(event):
@@ -904,7 +960,9 @@ def as_it_stands(event):
 def without_later_fields(command):
     if isinstance(command, NewList):
         return command._replace(orders=[shortened(order, (10, *range(14, 24))) for order in command.orders])
-    return shortened(command, {NewOrder: range(14, 24), AddInstrument: (13, 19, 20)}.get(type(command), [len(command)]))
+    return shortened(
+        command, {NewOrder: range(14, 24), AddInstrument: (13, 19, 20, 23)}.get(type(command), [len(command)])
+    )
 
 
 def shortened(fields, lengths):

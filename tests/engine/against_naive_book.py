@@ -4,6 +4,7 @@
 
 Every second life has lists and conditional orders. With `--lists`, every life has them, and money.
 With `--sessions`, every life has them too, and most orders come through sessions.
+With `--venue`, every life has schedules and contracts.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
 """
 
@@ -30,9 +31,12 @@ from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NODE_IDS, NodeFlow, a_crowd
 from tests.engine.session_flow import SessionFlow
 from tests.engine.side_by_side import SideBySide
+from tests.engine.venue_flow import VenueFlow
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
+
+    from raftbook.engine import Exchange
 
 COMMANDS_PER_LIFE = 400
 KEYS_SHARE = 0.06
@@ -118,6 +122,34 @@ def live_with_sessions(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK)
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
+def live_at_a_venue(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+    """As `live`, with schedules and contracts. Every second life goes through bytes."""
+    flow = VenueFlow(Random(seed))
+    both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 1)
+    both.apply(flow.first_moment, flow.begin())
+    after = _free_money(both.exchange)
+    while both.next_sequence <= COMMANDS_PER_LIFE:
+        now = flow.next_time(both.exchange)
+        commands, before = flow.next_commands(now, both.exchange), after
+        both.apply(now, commands)
+        active, after = {getattr(command, "account", None) for command in commands}, _free_money(both.exchange)
+        poorer = [key for key, free in before.items() if key[0] not in active and after.get(key, 0) < free]
+        assert not poorer, f"the trades of waiting orders have lowered what is free: {poorer}"
+        if both.exchange.log_index % (2 * entries_per_check) == 0:
+            both.exchange.check()
+            both.assert_equal_state()
+        if both.exchange.log_index % (8 * entries_per_check) == 0:
+            both.restore()
+    both.restore()
+    both.assert_equal_state()
+    return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
+
+
+def _free_money(exchange: Exchange) -> dict[tuple[str, str], int]:
+    """By account and asset."""
+    return {(record.account, record.asset): record.free.mantissa for record in exchange.balances()}
+
+
 def outcome_of(life: Callable[[int], Life], seed: int) -> Life | Failure:
     try:
         return life(seed)
@@ -148,10 +180,11 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     parser.add_argument("--lists", action="store_true", help="every life has lists and money")
     parser.add_argument("--sessions", action="store_true", help="every life has lists and sessions")
+    parser.add_argument("--venue", action="store_true", help="every life has schedules and contracts")
     parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
     options = parser.parse_args(arguments)
     kind = live_with_sessions if options.sessions else partial(live, lists=options.lists)
-    life = partial(kind, entries_per_check=options.check_every)
+    life = partial(live_at_a_venue if options.venue else kind, entries_per_check=options.check_every)
 
     screen = Console(stderr=True)
     columns = (TextColumn("commands"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), TimeRemainingColumn())
@@ -169,6 +202,7 @@ def main(arguments: Sequence[str]) -> int:
                 again = f"python -m tests.engine.against_naive_book --seed {outcome.seed} --commands 1"
                 again += f" --check-every {options.check_every}" + (" --lists" if options.lists else "")
                 again += " --sessions" if options.sessions else ""
+                again += " --venue" if options.venue else ""
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue
             commands += outcome.commands

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rich.console import Console
 from rich.table import Table
 
-from raftbook.engine import AddNode, Command, Event, Exchange, Execution, Malformed, RaiseLevel
+from raftbook.engine import AddNode, ClearBook, Command, Event, Exchange, Execution, Malformed, RaiseLevel
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_entry
@@ -37,6 +37,7 @@ from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NodeFlow
 from tests.engine.session_flow import SessionFlow
+from tests.engine.venue_flow import VenueFlow
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -53,6 +54,8 @@ MONEY_COMMANDS = 1_000
 LIST_COMMANDS = 500
 LISTS_SEED = 28
 SESSION_COMMANDS = 200
+VENUE_COMMANDS = 400
+VENUE_SEED = 1
 NO_COMMAND = b"\xff"
 SUBPROCESS_TIMEOUT_S = 600
 
@@ -201,6 +204,21 @@ def sessions_log() -> Log:
     return Log("sessions", flow.closed_orders_kept, tuple(raw_entries))
 
 
+def venue_log() -> Log:
+    """Level 4: schedules and contracts."""
+    flow = VenueFlow(Random(VENUE_SEED))
+    machine = state_machine(flow.closed_orders_kept)
+    now, sequence, commands = flow.first_moment, 1, (*flow.begin(), ClearBook("NONE"))
+    raw_entries = []
+    while sequence <= VENUE_COMMANDS:
+        raw_entries.append(raw_entry(now, sequence, commands))
+        machine.apply(machine.index + 1, raw_entries[-1])
+        sequence += len(commands)
+        now = flow.next_time(machine.exchange)
+        commands = flow.next_commands(now, machine.exchange)
+    return Log("venue", flow.closed_orders_kept, tuple(raw_entries))
+
+
 def logs() -> Iterator[Log]:
     yield from map(dense_log, DENSE_SEEDS)
     yield flow_log()
@@ -209,6 +227,7 @@ def logs() -> Iterator[Log]:
     yield money_log()
     yield lists_log()
     yield sessions_log()
+    yield venue_log()
 
 
 def events_of(executions: Iterable[Execution]) -> list[Event]:

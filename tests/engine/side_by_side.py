@@ -11,8 +11,9 @@ from msgspec.structs import replace
 
 from raftbook.engine import Entry, Exchange, OrderEvent, OrderType, Rejection, Run, Trade
 from raftbook.simulation.oracle.naive_exchange import NaiveExchange
-from raftbook.vocabulary import encode_events
+from raftbook.vocabulary import decode_entry, encode_events
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS
+from tests.engine.determinism import raw_entry
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -25,10 +26,11 @@ ORIGIN = "n1.1"
 class SideBySide:
     """`reached` counts the events by kind, reason and what is special about their order.
 
-    So a test knows what it has seen.
+    So a test knows what it has seen. With `through_bytes`, the commands of `apply` are encoded as a log has them.
     """
 
-    def __init__(self, closed_orders_kept: int, most_keys: int = MOST_KEYS) -> None:
+    def __init__(self, closed_orders_kept: int, most_keys: int = MOST_KEYS, *, through_bytes: bool = False) -> None:
+        self.through_bytes = through_bytes
         self.exchange = Exchange(closed_orders_kept=closed_orders_kept, most_keys=most_keys)
         self.naive = NaiveExchange(closed_orders_kept, most_keys)
         self.next_sequence = 1
@@ -45,13 +47,18 @@ class SideBySide:
         """The next entry, with these commands or for the sake of its time alone."""
         commands = tuple(commands)
         runs = (Run(ORIGIN, self.next_sequence, commands),) if commands else ()
+        raw = raw_entry(timestamp, self.next_sequence, commands) if self.through_bytes else None
         self.next_sequence += len(commands)
-        return self.apply_entry(Entry(timestamp, runs))
+        if raw is None:
+            return self.apply_entry(Entry(timestamp, runs))
+        return self._compare(self.exchange.execute(self.exchange.log_index + 1, raw), decode_entry(raw))
 
     def apply_entry(self, entry: Entry) -> list[Execution]:
-        index = self.exchange.log_index + 1
-        executions = without_words(self.exchange.apply(index, entry))
-        expected = self.naive.apply(index, entry)
+        return self._compare(self.exchange.apply(self.exchange.log_index + 1, entry), entry)
+
+    def _compare(self, of_engine: Iterable[Execution], entry: Entry) -> list[Execution]:
+        executions = without_words(of_engine)
+        expected = self.naive.apply(self.exchange.log_index, entry)
         assert executions == expected, difference(executions, expected)
         # The encoding tells apart what Python holds to be equal, as 1 and True.
         encoded = encode_events(_events(executions))
@@ -87,6 +94,12 @@ class SideBySide:
         _assert_equal("old invitations", [*exchange.old_invitations.items()], naive.nodes.old_invitations)
         _assert_equal("assets", [tuple(asset) for asset in exchange.assets.values()], [*naive.money.assets.items()])
         _assert_equal("balances", exchange.balances(), naive.money.told_balances())
+        positions = [
+            contract.told_position(account, books[symbol].last_price)
+            for symbol, contract in naive.money.contracts.items()
+            for account in contract.positions
+        ]
+        _assert_equal("positions", exchange.positions(), sorted(positions))
         _assert_equal("accounts", exchange.accounts, naive.accounts)
         _assert_equal("orders", exchange.orders(open_only=False), naive.all_orders(open_only=False))
         assert_equal_sessions(exchange, naive)

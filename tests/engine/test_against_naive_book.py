@@ -45,10 +45,11 @@ from raftbook.engine import (
 )
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
-from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live, live_with_sessions
+from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live, live_at_a_venue, live_with_sessions
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.session_flow import OF_SESSIONS
 from tests.engine.side_by_side import SideBySide
+from tests.engine.venue_flow import OF_THE_VENUE
 from tests.support.effort import tries
 from tests.tiers import seeds
 
@@ -180,6 +181,7 @@ bad_instruments = st.builds(
     perhaps(st.sampled_from((Number(1, 0), Number(1, 2), Number(1, 3), Number(10_000, 0), Number(10_001, 0)))),
     perhaps(st.sampled_from((1, 0, -1))),
     modes,
+    **dict.fromkeys(("floor_price", "cap_price", "title"), st.none()),
 )
 # Every field is given: `builds` invents values for the fields of a NamedTuple that are not, even those with a default.
 ticks_of_the_clock = st.builds(Tick, perhaps(st.integers(0, 9)))
@@ -326,6 +328,12 @@ def test_both_have_the_same_sessions(seed):
     assert live_with_sessions(seed).reached["session_changed"]
 
 
+@pytest.mark.campaign
+@pytest.mark.parametrize("seed", range(7, 7 + tries(4)))
+def test_both_have_the_same_schedules_and_contracts_and_no_trade_lowers_what_is_free(seed):
+    assert live_at_a_venue(seed).reached["schedule_changed"]
+
+
 def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgotten():
     both, one = SideBySide(closed_orders_kept=1), Number(1, 0)
     both.apply(0, (RaiseLevel(4), AddAsset("USD", 0), AddAsset("LEFT", 0), AddAsset("STAYS", 0)))
@@ -343,10 +351,11 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     """Or the comparison would say less than it seems to."""
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
     reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
+    reached += sum((live_at_a_venue(seed).reached for seed in range(1, 7)), Counter())
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []
-    assert [name for name in (*OF_LEVEL_4, *OF_SESSIONS) if reached[name] < 3] == []
+    assert [name for name in (*OF_LEVEL_4, *OF_SESSIONS, *OF_THE_VENUE) if reached[name] < 3] == []
 
 
 @pytest.mark.parametrize("first_seed", range(1 + LIVES_FOR_ALL_EVENTS, 1 + LIVES, CHUNK))

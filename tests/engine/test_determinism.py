@@ -47,7 +47,7 @@ from tests.engine.determinism import (
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.side_by_side import names_of
 
-LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2", "lists", "sessions")
+LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2", "lists", "sessions", "venue")
 
 pytestmark = pytest.mark.xdist_group("determinism")
 

@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 
 from raftbook.engine import CancelOrder, Malformed, NewOrder, Number, ReplaceOrder
 from raftbook.engine.state.registry import OrderRegistry
-from raftbook.engine.state.request import OTHER, Request
+from raftbook.engine.state.request import BELOW_ZERO, OTHER, Request
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import NEWEST_LEVEL, VENUE_LEVEL
 from tests.support.effort import tries
 from tests.support.strategies import commands
-from tests.test_codec import MALFORMED, mutated
+from tests.test_codec import MALFORMED, VALID_FROM_LEVEL_4, mutated
 from tests.test_codec import NEW_ORDER as ORDER
 
 NUMBERS = {NewOrder: NEW_ORDER, CancelOrder: CANCEL_ORDER, ReplaceOrder: REPLACE_ORDER}
@@ -24,6 +24,7 @@ def read(raw, level, before=b"\x01\x02", after=b"\x18\x19\x1a"):
     """The bytes before and after the command must not matter."""
     request = Request({}, OrderRegistry(1))
     request.feature_level = level
+    request.least_price = BELOW_ZERO if level >= VENUE_LEVEL else 1
     try:
         number = request.read(before + raw + after, len(before), len(before) + len(raw), None)
     except (ValueError, IndexError):
@@ -67,7 +68,7 @@ def assert_read_as(raw, command, level=NEWEST_LEVEL):
                 expected = None
             mantissa = getattr(request, name)
             number = None if mantissa == NONE else (mantissa, getattr(request, f"{name}_decimals"))
-            assert number == expected
+            assert number == (expected and (expected[0] if expected[0] >= 0 else BELOW_ZERO, expected[1]))
 
 
 @given(commands)
@@ -97,3 +98,10 @@ def test_it_takes_what_the_general_decoder_takes_whichever_byte_is_changed(comma
 @pytest.mark.parametrize("raw", MALFORMED.values(), ids=MALFORMED.keys())
 def test_it_takes_nothing_that_the_general_decoder_refuses(raw):
     assert_read_as_decoded(raw)
+    assert_read_as(raw, decode_command(raw))
+
+
+@pytest.mark.parametrize("raw", VALID_FROM_LEVEL_4.values(), ids=VALID_FROM_LEVEL_4.keys())
+def test_it_takes_the_prices_of_contracts_from_level_4_on(raw):
+    for level in (3, 4):
+        assert_read_as(raw, decode_command(raw, level), level)

@@ -14,6 +14,7 @@ from raftbook.engine import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    ClearBook,
     Command,
     Deposit,
     Entry,
@@ -33,7 +34,10 @@ from raftbook.engine import (
     SetAccountStatus,
     SetCredit,
     SetFees,
+    SetLimits,
+    SetSchedule,
     SetStatus,
+    Settle,
     Side,
     Tick,
     TradingStatus,
@@ -73,6 +77,10 @@ COMMANDS = (
     SetCredit("alice", "USD", ONE),
     SetAccountStatus("alice", AccountStatus.BLOCKED),
     CancelAfter("alice", 60),
+    SetSchedule("ACME", volatility_auction_s=60),
+    Settle("RAIN", ONE),
+    SetLimits("ACME", ONE),
+    ClearBook("ACME"),
 )
 """One of every kind that can be late; each would be accepted, but for the uncross."""
 
@@ -104,6 +112,10 @@ REFUSED = (
     (Transfer("alice", "USD", ONE, "d1", "bob"), Reason.DUPLICATE_REFERENCE),
     (SetFees("ACME", ONE), Reason.INVALID_INSTRUMENT),
     (SetCredit("alice", "USD", Number(1, 9)), Reason.QUANTITY_TOO_PRECISE),
+    (SetSchedule("ACME", end_time=NOW), Reason.INVALID_SCHEDULE),
+    (Settle("RAIN", Number(2, 0)), Reason.PRICE_OUTSIDE_RANGE),
+    (SetLimits("ACME"), Reason.INVALID_INSTRUMENT),
+    (ClearBook("RAIN"), Reason.INSTRUMENT_ENDED),
     (Malformed("no such bytes"), Reason.MALFORMED),
 )
 
@@ -124,6 +136,8 @@ def exchange_now():
         AddAsset("SHARE", 0),
         Deposit("alice", "USD", Number(5, 0), "d1"),
         ACME._replace(symbol="PAID", base_asset="SHARE", quote_asset="USD"),
+        ACME._replace(symbol="RAIN", quote_asset="USD", floor_price=Number(0, 0), cap_price=ONE),
+        SetStatus("RAIN", TradingStatus.ENDED),
     )
     exchange.apply(2, Entry(NOW, ()))
     return exchange

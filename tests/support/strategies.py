@@ -16,6 +16,7 @@ from raftbook.vocabulary.commands import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    ClearBook,
     Command,
     CreateKey,
     Deposit,
@@ -29,14 +30,28 @@ from raftbook.vocabulary.commands import (
     SetAccountStatus,
     SetCredit,
     SetFees,
+    SetLimits,
+    SetSchedule,
     SetStatus,
+    Settle,
     Tick,
     Transfer,
     Uncross,
     Withdraw,
 )
-from raftbook.vocabulary.fields import Amount, Whole, Word
+from raftbook.vocabulary.fields import (
+    LAST_DAY,
+    LAST_OFFSET_FROM_S,
+    MOST_OFFSET_S,
+    PHASE_STATUS,
+    Amount,
+    Offset,
+    Phase,
+    Whole,
+    Word,
+)
 from raftbook.vocabulary.types import (
+    DAY_S,
     MAX_DECIMALS,
     MAX_INTEGER,
     NEWEST_LEVEL,
@@ -50,6 +65,7 @@ from raftbook.vocabulary.types import (
     Side,
     TimeInForce,
     TradingStatus,
+    Weekday,
 )
 
 symbols = st.from_regex(r"[A-Za-z0-9._\-]{1,24}", fullmatch=True)
@@ -144,7 +160,7 @@ replace_orders = with_any_of(
     expire_time=optional_times,
 )
 new_instruments = with_any_of(
-    st.builds(AddInstrument, symbols, decimals, decimals, numbers, numbers, not_after, *[st.none()] * 14),
+    st.builds(AddInstrument, symbols, decimals, decimals, numbers, numbers, not_after, *[st.none()] * 17),
     min_quantity=optional_numbers,
     max_quantity=optional_numbers,
     min_notional=optional_numbers,
@@ -159,6 +175,34 @@ new_instruments = with_any_of(
     fee_account=st.none() | identifiers,
     max_notional=optional_numbers,
     fee_asset=st.none() | st.sampled_from(FeeAsset),
+    floor_price=st.none() | any_numbers,
+    cap_price=st.none() | any_numbers,
+    title=st.none() | st.text(st.characters(exclude_categories=("Cc", "Cs")), min_size=1, max_size=50),
+)
+
+
+def some(items):
+    return st.none() | st.lists(items, min_size=1, max_size=3).map(tuple)
+
+
+durations = st.none() | st.integers(1, DAY_S)
+statuses_of_phases = st.sampled_from(PHASE_STATUS.members)
+of_the_venue: st.SearchStrategy[Command] = st.one_of(
+    st.builds(
+        SetSchedule,
+        symbols,
+        st.none() | st.just("Europe/Berlin"),
+        some(st.sampled_from(Weekday)),
+        some(st.integers(0, LAST_DAY)),
+        some(st.builds(Phase, st.integers(0, DAY_S - 1), statuses_of_phases, durations)),
+        durations,
+        optional_times,
+        some(st.builds(Offset, st.integers(0, LAST_OFFSET_FROM_S), st.integers(-MOST_OFFSET_S, MOST_OFFSET_S))),
+        not_after,
+    ),
+    st.builds(Settle, symbols, any_numbers, not_after),
+    st.builds(SetLimits, symbols, *[st.none() | numbers_from_zero] * 6, st.none() | st.integers(0, 9), not_after),
+    st.builds(ClearBook, symbols, not_after),
 )
 key_ids = st.from_regex(r"[a-z0-9]{8,32}", fullmatch=True)
 new_keys = st.builds(
@@ -200,7 +244,7 @@ commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(CancelAll, identifiers, st.none() | symbols, st.none() | sides, not_after),
     new_instruments,
     st.builds(SetStatus, symbols, st.sampled_from(TradingStatus), not_after),
-    st.builds(Uncross, symbols, st.sampled_from([TradingStatus.TRADING, TradingStatus.CLOSED]), not_after),
+    st.builds(Uncross, symbols, statuses_of_phases, not_after),
     st.builds(Tick, not_after),
     new_keys,
     st.builds(RevokeKey, key_ids, not_after),
@@ -209,6 +253,7 @@ commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(PromoteNode, node_ids, not_after),
     st.builds(RemoveNode, node_ids, not_after),
     of_money,
+    of_the_venue,
 )
 
 timestamps = st.just(0) | positive_integers

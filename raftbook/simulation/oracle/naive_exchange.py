@@ -35,7 +35,7 @@ from raftbook.simulation.oracle.naive_records import (
     refuse_unless,
     value_of,
 )
-from raftbook.simulation.oracle.naive_schedules import Step, next_step, set_schedule, take_step
+from raftbook.simulation.oracle.naive_schedules import Step, next_step, set_schedule, take_step, times_of_steps
 from raftbook.simulation.oracle.naive_sessions import NaiveSessions
 from raftbook.simulation.oracle.naive_terms import (
     SIZES,
@@ -125,7 +125,7 @@ class NaiveExchange(FundedRecords):
         times = [order.expire_time for order in self.live()]
         times += [account.cancel_at for account in self.accounts.values()]
         times += self.sessions.forget_times().values()
-        times += [] if (step := next_step(self)) is None else [step[0]]
+        times += times_of_steps(self)
         times += [self.time] if self.money.unpaid() else []
         return min((time for time in times if time is not None), default=None)
 

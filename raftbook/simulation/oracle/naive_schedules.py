@@ -52,6 +52,16 @@ def next_step(records: NaiveRecords) -> tuple[int, Step, NaiveBook] | None:
     return min((step for step in steps if step[0] <= LARGEST), key=lambda step: step[0], default=None)
 
 
+def times_of_steps(records: NaiveRecords) -> list[int]:
+    """Those that need an entry. A phase that begins during a halt does not."""
+    return [
+        time
+        for book in records.books.values()
+        for time, step in _steps_of(book)
+        if time <= LARGEST and (step is not Step.PHASE or book.status is not TradingStatus.HALTED)
+    ]
+
+
 def _steps_of(book: NaiveBook) -> list[tuple[int, Step]]:
     """The next one of each kind."""
     schedule = book.schedule

@@ -1,0 +1,38 @@
+"""The offsets of a schedule give the same local time as the time zone database."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from raftbook.engine import Offset, SetSchedule
+from raftbook.errors import InvalidCommandError
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.types import DAY_S, SECOND_NS
+
+
+@pytest.mark.parametrize(
+    ("name", "year"),
+    [("Australia/Lord_Howe", 2027), ("Africa/Casablanca", 2012), ("Asia/Kathmandu", 1985), ("Pacific/Apia", 2010)],
+)
+def test_the_offsets_are_those_of_the_zone_for_ten_years(name, year):
+    zone, now_s = ZoneInfo(name), int(datetime(year, 1, 1, tzinfo=UTC).timestamp())
+    offsets = with_offsets(SetSchedule("ACME", name), now_s * SECOND_NS).offsets
+    assert len(offsets) > 1
+    ends = [*(offset.from_s for offset in offsets[1:]), now_s + 3_652 * DAY_S]
+    for (begin, offset_s), end in zip(offsets, ends, strict=True):
+        seconds = (*range(begin, end, DAY_S), end - 1)
+        assert {datetime.fromtimestamp(second, zone).utcoffset().total_seconds() for second in seconds} == {offset_s}
+
+
+def test_offsets_that_are_given_stay():
+    command = SetSchedule("ACME", "Nowhere", offsets=(Offset(0, 60),))
+    assert with_offsets(command, 0) == command
+
+
+@pytest.mark.parametrize("name", ["berlin", "Europe/Berln"])
+def test_an_unknown_zone_gets_the_nearest_name(name):
+    with pytest.raises(InvalidCommandError, match="did you mean Europe/Berlin"):
+        with_offsets(SetSchedule("ACME", name), 0)
