@@ -1,7 +1,7 @@
 // All accounts, page by page, and one account with its balances, positions, orders and keys.
 
 import { block, cancelAll, changeCredit, createKey, revokeKey, transfer, unblock } from "./account_actions.js";
-import { button, facts, numbers, panel, statusPill, Table } from "./parts.js";
+import { amounts, button, facts, numbers, panel, POSITION_COLUMNS, statusPill, Table } from "./parts.js";
 import { element } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { TYPE_WORDS } from "../basics/reasons.js";
@@ -35,7 +35,7 @@ function allAccounts(venue) {
     }),
     empty: "No accounts. The first deposit opens one.",
   });
-  const from = element("input", { type: "search", placeholder: "From the name", "aria-label": "Show accounts from this name on", maxlength: 36 });
+  const from = element("input", { type: "search", placeholder: "Go to a name", "aria-label": "Show accounts from this name on", maxlength: 36 });
   from.addEventListener("input", venue.refresh);
   const further = button("Next page", () => {
     from.value = next;
@@ -62,13 +62,13 @@ function oneAccount(venue, account) {
   const text = (title, name) => ({ title, cell: (item) => item[name] });
   const state = facts();
   const balances = new Table({
-    columns: [text("Asset", "asset"), numbers("Balance", "balance"), numbers("In orders", "held"), numbers("Credit", "credit_limit"), numbers("Free", "free")],
+    columns: [text("Asset", "asset"), amounts("Balance", "balance"), amounts("In orders", "held"), amounts("Credit", "credit_limit"), amounts("Free", "free")],
     key: ({ asset }) => asset,
     actions: (balance) => ({ Withdraw: () => transfer(venue, "withdraw", account, balance.asset), Credit: () => changeCredit(venue, account, balance) }),
     empty: "No money.",
   });
   const positions = new Table({
-    columns: [text("Contract", "symbol"), numbers("Position", "quantity"), numbers("Paid in", "paid"), numbers("Value", "value"), numbers("Profit", "profit")],
+    columns: [text("Contract", "symbol"), ...POSITION_COLUMNS],
     key: ({ symbol }) => symbol,
     empty: "No positions.",
   });
@@ -95,7 +95,7 @@ function oneAccount(venue, account) {
     const name = encodeURIComponent(account);
     const targets = [`/v1/accounts/${name}`, ...["balances", "positions", "orders"].map((what) => `/v1/${what}?account=${name}`), "/v1/keys"];
     const [{ status, warning }, money, held, open, allKeys] = await Promise.all(targets.map((target) => venue.read(target)));
-    state.show({ Status: status, ...(warning !== undefined && { Warning: warning }) });
+    state.show({ Status: status === "blocked" ? "Blocked" : "Active", ...(warning !== undefined && { Warning: warning }) });
     blocking.hidden = status === "blocked";
     unblocking.hidden = !blocking.hidden;
     balances.show(money);

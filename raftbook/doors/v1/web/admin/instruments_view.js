@@ -18,7 +18,7 @@ const toSchedule = (_, { symbol }) => location.assign(`#schedule/${symbol}`);
 const NEEDS = {
   halted: { text: () => "It is halted until you resume it.", actions: { Resume: resume } },
   auction: { text: (listing) => `A volatility auction began at ${showTime(listing.volatility_auction_since)}, and nothing ends it.`, actions: { Uncross: uncross } },
-  unsettled: { text: (listing) => `It has ended. The result is missing for ${counted(listing.position_count, "account")}.`, actions: { Settle: toSettle } },
+  unsettled: { text: (listing) => `It has ended, and is not settled. That keeps ${counted(listing.position_count, "account")} waiting.`, actions: { Settle: toSettle } },
   offsets: { text: ({ schedule }) => `Its offsets of ${schedule.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
 };
 
@@ -78,7 +78,7 @@ export function instrumentsView(venue) {
   }
 
   const tools = [
-    element("label", { class: "check" }, withEnded, "With all that have ended"),
+    element("label", { class: "check" }, withEnded, "Show all ended"),
     search.node,
     button("Halt all", () => haltAll(venue)),
     button("Add instrument", () => addInstrument(venue), "primary"),

@@ -1,7 +1,7 @@
 // For each asset: what has come in, and where it is. Also the exports for a spreadsheet.
 
 import { ask } from "./forms.js";
-import { button, numbers, panel, Table } from "./parts.js";
+import { amounts, button, panel, Table } from "./parts.js";
 import { saveCsv } from "../basics/csv.js";
 import { element } from "../basics/dom.js";
 import { parseSigned, showUnits } from "../basics/format.js";
@@ -13,12 +13,12 @@ export function moneyView(venue) {
   const table = new Table({
     columns: [
       { title: "Asset", cell: ({ asset }) => element("b", {}, asset) },
-      numbers("Deposits less withdrawals", "net_deposits"),
-      numbers("Balances", "balances"),
-      numbers("Collateral", "collateral"),
+      amounts("Deposits less withdrawals", "net_deposits"),
+      amounts("Balances", "balances"),
+      amounts("Collateral", "collateral"),
       { title: "Check", isNumber: true, cell: check },
-      numbers("Credit given", "credit_limits"),
-      numbers("In fee accounts", "fee_balances"),
+      amounts("Credit given", "credit_limits"),
+      amounts("In fee accounts", "fee_balances"),
     ],
     key: ({ asset }) => asset,
     empty: "No assets. Orders need no money.",

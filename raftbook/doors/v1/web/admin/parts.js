@@ -4,6 +4,7 @@ import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { sentence, STATUS_WORDS } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
+import { shorter } from "../trading/funds.js";
 
 export const MOST_ROWS = 200;
 
@@ -42,6 +43,14 @@ export function named({ symbol, title }) {
 export function numbers(title, name) {
   return { title, isNumber: true, cell: (item) => (item[name] === undefined ? "–" : grouped(item[name])) };
 }
+
+/** A column with an amount of money, without the zeros beyond two decimals. */
+export function amounts(title, name) {
+  return { title, isNumber: true, cell: (item) => shorter(grouped(item[name])) };
+}
+
+/** The figures of a position, as GET /v1/positions has it. */
+export const POSITION_COLUMNS = [numbers("Position", "quantity"), amounts("Paid in", "paid"), amounts("Value", "value"), amounts("Profit", "profit")];
 
 export function counted(count, thing) {
   return `${grouped(count)} ${thing}${count === 1 ? "" : "s"}`;

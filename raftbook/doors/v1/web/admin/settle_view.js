@@ -2,12 +2,13 @@
 
 import { ask } from "./forms.js";
 import { halt } from "./instrument_actions.js";
-import { button, chooser, counted, facts, MOST_ROWS, numbers, panel, Table } from "./parts.js";
+import { button, chooser, counted, facts, MOST_ROWS, panel, POSITION_COLUMNS, Table } from "./parts.js";
 import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { sentence } from "../basics/reasons.js";
 import { Refused } from "../connection/api.js";
 import { Instrument } from "../market/instrument.js";
+import { shorter } from "../trading/funds.js";
 
 export function settleView(venue, subject) {
   let symbol = subject;
@@ -18,7 +19,7 @@ export function settleView(venue, subject) {
   const holders = new Table({
     columns: [
       { title: "Account", cell: ({ account }) => element("a", { href: `#accounts/${account}` }, account) },
-      ...[numbers("Position", "quantity"), numbers("Paid in", "paid"), numbers("Value", "value"), numbers("Profit", "profit")],
+      ...POSITION_COLUMNS,
     ],
     key: ({ account }) => account,
     empty: "No account is left to be paid.",
@@ -50,8 +51,10 @@ export function settleView(venue, subject) {
     if (price.value.trim() === "") throw new Error("choose the result, or enter a price");
     const payout = await readPayout(price.value.trim());
     const { Longs: longs, Shorts: shorts } = payoutTexts(payout);
+    const instrument = new Instrument(listing);
+    const answer = instrument.answerAt(instrument.parsePrice(payout.price));
     await ask(venue, {
-      title: `Settle ${symbol} at ${grouped(payout.price)}?`,
+      title: `Settle ${symbol} at ${grouped(payout.price)}${answer === null ? "" : ` (${answer})`}?`,
       text: `Longs get ${longs}. Shorts get ${shorts}. This cannot be undone.`,
       typed: symbol,
       yes: "Settle",
@@ -82,10 +85,10 @@ export function settleView(venue, subject) {
     settling.disabled = status === "trading" || status === "auction";
     halting.hidden = !settling.disabled;
     terms.show({
-      Contract: listing.title === undefined ? symbol : `${symbol}: ${listing.title}`,
+      Name: listing.title === undefined ? symbol : `${symbol}: ${listing.title}`,
       Range: `${grouped(listing.floor_price)} to ${grouped(listing.cap_price)}`,
       "Open interest": grouped(listing.open_interest),
-      Collateral: `${grouped(listing.collateral)} ${listing.quote_asset}`,
+      Collateral: `${shorter(grouped(listing.collateral))} ${listing.quote_asset}`,
       ...(settledAt !== undefined && { Settled: `At ${grouped(settledAt)}. ${count === 0 ? "All accounts are paid." : `${counted(count, "account")} left.`}` }),
     });
     holders.show(await venue.read(`/v1/positions?symbol=${symbol}&limit=${MOST_ROWS}`));
@@ -102,6 +105,6 @@ function rankOf({ status, settlement_price: price }) {
 }
 
 function payoutTexts({ asset, ...payout }) {
-  const text = (side) => `${grouped(payout[`${side}_amount`])} ${asset}, which is ${grouped(payout[`${side}_per_unit`])} for each unit`;
+  const text = (side) => `${shorter(grouped(payout[`${side}_amount`]))} ${asset}, which is ${grouped(payout[`${side}_per_unit`])} for each unit`;
   return { Longs: text("long"), Shorts: text("short") };
 }

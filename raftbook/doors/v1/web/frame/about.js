@@ -23,8 +23,8 @@ function termsText(instrument, result) {
   if (!instrument.isContract) return "";
   const show = (units) => instrument.withQuote(instrument.showPrice(units));
   if (result !== null) {
-    const answer = !instrument.isQuestion ? "" : result === instrument.width ? ": Yes" : result === 0n ? ": No" : "";
-    return `Settled at ${show(result)}${answer}`;
+    const answer = instrument.answerAt(result);
+    return `Settled at ${show(result)}${answer === null ? "" : `: ${answer}`}`;
   }
   if (instrument.status === "ended") return "Waiting for the result";
   return instrument.isQuestion ? `The right answer pays ${show(instrument.width)}` : `Settles from ${instrument.showPrice(0n)} to ${show(instrument.width)}`;

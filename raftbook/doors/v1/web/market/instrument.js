@@ -63,6 +63,11 @@ export class Instrument {
     return this.price(this.width - this.parsePrice(text));
   }
 
+  /** Yes or No, if a settlement at this price answers a question. Otherwise null. */
+  answerAt(units) {
+    return !this.isQuestion ? null : units === this.width ? "Yes" : units === 0n ? "No" : null;
+  }
+
   /** The distance between two prices, such as a tick or a spread. */
   showDistance(units) {
     return showUnits(units, this.priceDecimals);

@@ -1,0 +1,234 @@
+"""The operator's page, and contracts on the trading page, over one node that requires keys."""
+
+from __future__ import annotations
+
+import re
+import time
+from typing import TYPE_CHECKING
+
+import pytest_asyncio
+from playwright.async_api import expect
+
+import raftbook
+from raftbook.security.signing import format_key
+from tests.browser.conftest import DESK, PATIENCE_MS
+from tests.browser.test_keys import KEYS, guarded_cluster, use_key
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from playwright.async_api import Browser, Locator, Page, Route
+
+TITLE = '<img src=x onerror="document.title=1"> & <b>rain</b>?'
+CONTRACT = {"op": "add_instrument", "price_decimals": 2, "quantity_decimals": 0, "quote_asset": "USD"}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def venue(tmp_path_factory) -> AsyncIterator[str]:
+    async with guarded_cluster(tmp_path_factory.mktemp("venue"), 1) as cluster:
+        yield cluster.url("n1")
+
+
+def enter(url: str, *commands: dict) -> None:
+    with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
+        reports = [report for command in commands for report in client.submit_many([command])]
+    assert [report.get("reason") for report in reports] == [None] * len(commands)
+
+
+def deposit(account: str, amount: str, reference: str) -> dict:
+    return {"op": "deposit", "account": account, "asset": "USD", "amount": amount, "reference": reference}
+
+
+def order(account: str, side: str, quantity: str, symbol: str, price: str) -> dict:
+    return {"op": "new", "account": account, "side": side, "quantity": quantity, "symbol": symbol, "price": price}
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def page(browser: Browser) -> AsyncIterator[Page]:
+    """Fails the test after an uncaught error, or after anything that the page's policy forbids."""
+    context = await browser.new_context(viewport={"width": DESK[0], "height": DESK[1]}, reduced_motion="reduce")
+    context.set_default_timeout(PATIENCE_MS)
+    page, complaints = await context.new_page(), []
+    page.on("pageerror", lambda error: complaints.append(str(error)))
+    page.on("console", lambda said: re.search("Policy|Trusted", said.text) and complaints.append(said.text))
+    yield page
+    await context.close()
+    assert complaints == []
+
+
+async def open_with_key(page: Page, url: str, owner: str) -> None:
+    await page.add_init_script(f"sessionStorage.setItem('raftbook.key', '{format_key(KEYS[owner])}')")
+    await page.goto(url)
+
+
+async def press(within: Page | Locator, text: str) -> None:
+    await within.get_by_role("button", name=text, exact=True).click()
+
+
+async def fill(page: Page, **fields: str) -> Locator:
+    """Fills in the open form, and returns it."""
+    form = page.locator("dialog.asking")
+    for name, value in fields.items():
+        await form.locator(f"[name={name}]").fill(value)
+    return form
+
+
+async def send(page: Page, button: str, **fields: str) -> None:
+    form = await fill(page, **fields)
+    await press(form, button)
+    await expect(form).to_have_count(0)
+
+
+def row(page: Page, key: str) -> Locator:
+    return page.locator(f'tr[data-key="{key}"]')
+
+
+async def test_a_question_from_its_listing_to_its_payout(venue: str, page: Page):
+    await page.goto(f"{venue}/admin")
+    await use_key(page, format_key(KEYS["trader"]))
+    await expect(page.locator("#key-dialog")).to_be_visible()
+    await expect(page.locator("#key-error")).to_have_text("This page needs an admin key.")
+    await expect(page.locator("#view")).to_be_hidden()
+    await use_key(page, format_key(KEYS["operator"]))
+
+    await press(page, "Add instrument")
+    await page.select_option("[name=quote_asset]", "USD")
+    await send(page, "Add", symbol="RAIN", title=TITLE, floor_price="0", cap_price="1")
+    await expect(row(page, "RAIN").locator("bdi")).to_have_text(TITLE)
+    enter(venue, deposit("yes", "10", "q"), deposit("no", "10", "q"), order("no", "buy", "1", "RAIN", "0.10"))
+    await press(row(page, "RAIN"), "Cancel orders")
+    await send(page, "Cancel all orders")
+    enter(venue, order("yes", "buy", "10", "RAIN", "0.70"), order("no", "sell", "10", "RAIN", "0.70"))
+    await press(row(page, "RAIN"), "Limits")
+    await send(page, "Save", max_quantity="50", max_open_orders="3")
+    await expect(row(page, "RAIN").locator("td.number")).to_have_text(["0.70", "\u2013", "10", "0"])
+    await press(row(page, "RAIN"), "Halt")
+    await press(row(page, "RAIN halted"), "Resume")
+    await send(page, "Resume")
+    await expect(row(page, "RAIN halted")).to_have_count(0)
+
+    await press(row(page, "RAIN"), "End")
+    form = await fill(page, typed="rain")
+    await expect(form.get_by_role("button", name="End")).to_be_disabled()
+    await send(page, "End", typed="RAIN")
+    await press(row(page, "RAIN unsettled"), "Settle")
+    await press(page, "Void")
+    await expect(page.get_by_label("Result")).to_contain_text("Longs5.00 USD")
+    await press(page, "Yes")
+    await press(page.get_by_label("Result"), "Settle")
+    await expect(form).to_contain_text("Settle RAIN at 1.00 (Yes)?Longs get 10.00 USD")
+    await send(page, "Settle", typed="RAIN")
+    await expect(page.get_by_label("Contract", exact=True)).to_contain_text("At 1.00. All accounts are paid.")
+    await expect(page.get_by_label("Contract", exact=True)).to_contain_text(TITLE)
+    await page.get_by_role("link", name="Accounts").click()
+    await expect(row(page, "yes")).to_contain_text("13.00 USD")
+
+    await page.goto(f"{venue}/#RAIN")
+    await expect(page.locator("#about-title")).to_have_text(TITLE)
+    await expect(page.locator("#about-terms")).to_have_text("Settled at 1.00 USD: Yes")
+    await expect(page.locator("#submit")).to_have_text("Market has ended")
+
+
+async def test_a_schedule_is_saved_for_several_and_each_keeps_its_end(venue: str, page: Page):
+    end = (int(time.time()) + 3 * 86_400) * 10**9
+    enter(venue, {"op": "set_schedule", "symbol": "GADGET", "end_time": end})
+    await open_with_key(page, f"{venue}/admin#schedule/WIDGET", "operator")
+    await press(page, "Edit")
+    form = await fill(page, phases="9:00 trading\n17:30 shut", time_zone="Asia/Kolkata", others="GADGET")
+    await press(form, "Save")
+    await expect(form).to_contain_text("Phase 2: write a time")
+    await send(page, "Save", phases="9:00 trading\n17:30 closed", end="2100-01-01T12:00")
+    await expect(page.locator(".facts")).to_contain_text("2100-01-01 12:00:00 UTC")
+    steps = page.get_by_label("The next seven days")
+    await expect(steps).to_contain_text(re.compile(r"09:00:00 \+05:30\w+ [\d-]+ 03:30:00Trading"))
+    await row(page, "GADGET").get_by_role("link").click()
+    await expect(steps.locator("tbody tr").last).to_contain_text("Ended")
+    await expect(page.locator(".facts")).to_contain_text("09:00 trading · 17:30 closed")
+
+    listings = [
+        {"status": "auction", "volatility_auction_since": 1},
+        {"status": "auction", "volatility_auction_since": 1, "schedule": {"volatility_auction_s": 60}},
+        *({"status": "closed", "schedule": {"offsets": [{"from_s": last}] * 3}} for last in (10**7, 10**8)),
+        {"status": "closed", "schedule": {"offsets": [{"from_s": 0}]}},
+    ]
+    code = """async (listings) => {
+      const { needsOf } = await import("/assets/admin/needs.js");
+      return listings.map((listing) => needsOf([listing], 0).map(({ need }) => need));
+    }"""
+    assert await page.evaluate(code, listings) == [["auction"], [], ["offsets"], [], []]
+
+
+async def test_a_deposit_with_a_lost_answer_is_unknown_and_counts_once(venue: str, page: Page):
+    async def lose_answer(route: Route) -> None:
+        await route.fetch()
+        await route.abort()
+
+    await open_with_key(page, f"{venue}/admin#accounts", "operator")
+    await page.route("**/v1/commands?*", lose_answer, times=1)
+    await press(page, "New deposit")
+    await page.select_option("[name=asset]", "USD")
+    form = await fill(page, account="-A1", amount="25")
+    await press(form, "Deposit")
+    await expect(form).to_contain_text("Outcome unknown")
+    await send(page, "Deposit")
+    await expect(page.locator("#toasts")).to_contain_text("It was executed before, and counts once.")
+
+    # The exchange remembers a refusal too, so the corrected withdrawal needs another reference.
+    await press(row(page, "-A1"), "Withdraw")
+    await page.select_option("[name=asset]", "USD")
+    await press(await fill(page, amount="50"), "Withdraw")
+    await expect(form).to_contain_text("Not doneThe account does not have that much free.")
+    await send(page, "Withdraw", amount="5")
+
+    await page.get_by_role("link", name="Money").click()
+    await expect(row(page, "USD")).to_contain_text("Adds up")
+    async with page.expect_download() as download:
+        await press(page, "Export balances")
+    assert "\n'-A1,USD,20.000000," in (await (await download.value).path()).read_text()
+
+    await page.goto(f"{venue}/admin#accounts/-A1")
+    await press(page, "New key")
+    await press(form, "Create")
+    with raftbook.connect(venue, api_key=await page.locator("textarea[readonly]").input_value()) as client:
+        assert [(one["account"], one["balance"]) for one in client.balances()] == [("-A1", "20.000000")]
+
+
+async def test_no_is_a_sell_and_prices_may_be_zero_or_negative(venue: str, page: Page):
+    enter(
+        venue,
+        {**CONTRACT, "symbol": "SNOW", "floor_price": "0", "cap_price": "1", "taker_fee": "2"},
+        {**CONTRACT, "symbol": "POWER", "floor_price": "-500", "cap_price": "4000"},
+        *(deposit("alice", "2000", "t"), deposit("maker", "90000", "t")),
+        order("maker", "buy", "10", "SNOW", "0.70"),
+        *(order("maker", "sell", "2", "POWER", price) for price in ("-20", "0")),
+    )
+    await open_with_key(page, f"{venue}/#SNOW", "trader")
+    await page.locator(".side", has_text="No").click()
+    await expect(page.locator("#ticket-price")).to_have_value("0.30")
+    await page.fill("#ticket-quantity", "10")
+    await page.fill("#ticket-take-profit", "0.45")
+    await expect(page.locator("#submit")).to_have_text("Buy 10 No at 0.30 USD")
+    await expect(page.locator("#ticket-total")).to_have_text("3.06 USD")
+    await page.click("#submit")
+    await expect(page.locator("#last-report")).to_contain_text("Sold 10 SNOW at 0.70 USD (No at 0.30)")
+    await expect(page.locator("#order-rows")).to_contain_text("SNOWBuyLimit0.55")
+    await expect(page.locator("#about-position")).to_have_text("Position: 10 No, profit -0.06 USD")
+    await expect(page.locator("#worth dd")).to_have_text("1,999.94 USD")
+
+    await page.click("#instrument")
+    await page.click("[data-symbol=POWER]")
+    await page.locator(".side.buy").click()
+    await expect(page.locator("#asks .ladder-row:enabled .price")).to_have_text(["-20.00", "0.00"])
+    await page.fill("#ticket-price", "-500")
+    await expect(page.locator("#error-price")).to_have_text("Must be above -500.00 and below 4,000.00")
+    await page.fill("#ticket-price", "0")
+    await page.fill("#ticket-quantity", "3")
+    await expect(page.locator("#ticket-total")).to_have_text("1,500.00 USD")
+    await page.click("#submit")
+    await expect(page.locator("#last-report")).to_contain_text("Bought 3 POWER at an average price of -13.33 USD")
+    await expect(page.locator("#chart-legend")).to_contain_text("O -20.00H 0.00L -20.00C 0.00")
+
+    phases = [{"at": "00:00", "status": "closed"}]
+    enter(venue, {"op": "set_schedule", "symbol": "POWER", "phases": phases, "end_time": time.time_ns() + 10**15})
+    await expect(page.locator("#ticket-warning")).to_have_text("You can still cancel your orders.")
+    await expect(page.locator("#about-step")).to_have_text("Ends in 11 d 13 h")
