@@ -102,6 +102,7 @@ nav:
       - in-memory.md
       - quick-start.md
       - three-machines.md
+      - group.md
       - concepts.md
       - promises.md
   - Use:

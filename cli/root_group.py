@@ -103,6 +103,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     "Manage money": {
         "asset": Place("cli.commands.trading.money", "asset_app", is_group=True),
         **dict.fromkeys(("deposit", "withdraw", "transfer"), Place("cli.commands.trading.money")),
+        "ranking": Place("cli.commands.group"),
     },
     "Without a cluster": {
         "match": Place("cli.commands.match"),

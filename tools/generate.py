@@ -19,6 +19,7 @@ from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import fields
 
 from raftbook.doors.v1.http import answers as http_answers
+from raftbook.group.ranking import Ranking, Standing
 from raftbook.json_format import answers
 from raftbook.vocabulary.types import EventKind, OrderStatus, OrderType, Role, Side, TimeInForce, TradingStatus
 
@@ -67,6 +68,8 @@ TYPES: Final[Mapping[str, Any]] = {
     "Day": http_answers.Day,
     "Ticker": http_answers.Ticker,
     "Tickers": http_answers.Tickers,
+    "Standing": Standing,
+    "Ranking": Ranking,
 }
 
 IN_FEEDS: Final = "    previous_trade_id: NotRequired[int]"

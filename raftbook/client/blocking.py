@@ -414,6 +414,7 @@ class SyncClient(Blocking[RaftbookClient]):
     account = blocking(RaftbookClient.account)
     assets = blocking(RaftbookClient.assets)
     balances = blocking(RaftbookClient.balances)
+    ranking = blocking(RaftbookClient.ranking)
     keys = blocking(RaftbookClient.keys)
     tickers = blocking(RaftbookClient.tickers)
     cluster = blocking(RaftbookClient.cluster)

@@ -61,6 +61,7 @@ if TYPE_CHECKING:
         Node,
         Order,
         OrderBook,
+        Ranking,
         ReadOptions,
         Report,
         Tickers,
@@ -643,6 +644,13 @@ class RaftbookClient:
         """Returns what accounts have of each asset, sorted by account and asset."""
         answer = await self._read("/v1/balances", read, account=account, asset=asset)
         return documents_of(answer)
+
+    async def ranking(self, asset: str | None = None, **read: Unpack[ReadOptions]) -> Ranking:
+        """Returns the value and the profit of each account in `asset`, by default the quote asset of all markets.
+
+        It requires an admin key, unless the nodes have `[ranking]` enabled.
+        """
+        return cast("Ranking", document_of(await self._read("/v1/ranking", read, asset=asset)))
 
     async def keys(self, **read: Unpack[ReadOptions]) -> Table[ApiKey]:
         """Returns all API keys by time of creation, revoked ones too. Requires an admin key."""

@@ -683,6 +683,33 @@ class Tickers(TypedDict):
     tickers: list[Ticker]
 
 
+class Standing(TypedDict):
+    """One account of a ranking. Accounts with equal figures have the same `rank`.
+
+    `value` leaves out the assets in `unpriced`. `profit` is None if the history lacks transfers, or if the account has
+    traded an asset without a price.
+    """
+
+    rank: int
+    account: str
+    value: str
+    profit: str | None
+    unpriced: list[str]
+
+
+class Ranking(TypedDict):
+    """The accounts by their profit in `asset`, or by their value if a profit is unknown.
+
+    `prices_from` has the market whose last trade gives each other asset its price. `warnings` say what is unknown.
+    """
+
+    asset: str
+    ranked_by: Literal["profit", "value"]
+    accounts: list[Standing]
+    prices_from: dict[str, str]
+    warnings: list[str]
+
+
 class Event(TypedDict, total=False):
     """One event of a report. `event` is its kind, and the other fields depend on the kind.
 

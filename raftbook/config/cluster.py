@@ -196,6 +196,15 @@ class HistoryConfig(Struct, frozen=True, kw_only=True):
     keep_days: Annotated[int, Meta(ge=0, le=36_500)] = 0
 
 
+class RankingConfig(Struct, frozen=True, kw_only=True):
+    """The [ranking](../group.md#the-ranking) shows the value and the profit of every account.
+
+    With `enabled`, every key may read it. Otherwise only admin keys may.
+    """
+
+    enabled: bool = False
+
+
 class BinanceConfig(Struct, frozen=True, kw_only=True):
     """An API for trading programs that were written for Binance's spot exchange, on the nodes' `api_address`.
 
@@ -319,6 +328,7 @@ class Config(Struct, frozen=True, kw_only=True):
     """
     limits: LimitsConfig = LimitsConfig()
     history: HistoryConfig = HistoryConfig()
+    ranking: RankingConfig = RankingConfig()
     binance: BinanceConfig = BinanceConfig()
     fix: FixConfig = FixConfig()
     raft: RaftConfig = RaftConfig()

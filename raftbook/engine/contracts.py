@@ -12,7 +12,6 @@ from raftbook.vocabulary.records import PositionRecord
 from raftbook.vocabulary.types import PAYOUTS_PER_ENTRY, Number, Reason
 
 if TYPE_CHECKING:
-    from raftbook.engine.instrument.contract import Contract
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import Settle
@@ -25,18 +24,15 @@ def settle(state: State, command: Settle) -> None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
         return
     contract = book.listing.contract
-    if contract is None:
-        detail = "only a contract is settled; to delist this instrument, set its status to ended"
-        state.refuse(Reason.INVALID_INSTRUMENT, detail, book)
+    price = settlement_price(book, command.price)
+    if contract is not None and book.phase in (TRADING, AUCTION):
+        price = Refusal(Reason.INSTRUMENT_OPEN, "halt or end the contract before you enter its result")
+    if isinstance(price, Refusal):
+        state.refuse(price.reason, price.detail, book)
         return
-    units = command.price.to_units(book.listing.price_decimals)
-    price = None if units is None else units - contract.floor
-    if price is not None and price == contract.settlement_price:
+    assert contract is not None
+    if contract.settlement_price is not None:
         state.journal.repeated_book_event(INSTRUMENT_SETTLED, book, price)
-        return
-    refusal = _refusal(book, contract, command.price, price)
-    if refusal is not None:
-        state.refuse(refusal.reason, refusal.detail, book)
         return
     if book.phase != ENDED:
         change_status(state, book, ENDED, None, uncrosses=False)
@@ -46,16 +42,21 @@ def settle(state: State, command: Settle) -> None:
         state.timetable.add_unpaid(book)
 
 
-def _refusal(book: OrderBook, contract: Contract, entered: Number, price: int | None) -> Refusal | None:
+def settlement_price(book: OrderBook, entered: Number) -> int | Refusal:
+    """The price from the floor, if the instrument can be settled at it once it has stopped trading, or was."""
     listing = book.listing
-    if contract.settlement_price is not None:
+    contract = listing.contract
+    if contract is None:
+        detail = "only a contract is settled; to delist this instrument, set its status to ended"
+        return Refusal(Reason.INVALID_INSTRUMENT, detail)
+    units = entered.to_units(listing.price_decimals)
+    price = None if units is None else units - contract.floor
+    if contract.settlement_price is not None and price != contract.settlement_price:
         settled = decimal_text(contract.settlement_price + contract.floor, listing.price_decimals)
         return Refusal(Reason.ALREADY_SETTLED, f"it was settled at {settled}; transfers can correct a mistake")
-    if book.phase in (TRADING, AUCTION):
-        return Refusal(Reason.INSTRUMENT_OPEN, "halt or end the contract before you enter its result")
     if price is None or price % book.instrument.tick_size != 0 or not 0 <= price <= contract.width:
         return refusal_of_price("price", entered, listing, "be from {} to {}")
-    return None
+    return price
 
 
 def pay_holders(state: State) -> None:
@@ -89,19 +90,28 @@ def pay_holders(state: State) -> None:
 
 def positions_in(book: OrderBook, account: str | None) -> list[PositionRecord]:
     """Those of the accounts that have traded, or of one. O(positions returned)."""
-    settlement, contract = book.listing.settlement, book.listing.contract
-    if settlement is None or contract is None:
+    contract = book.listing.contract
+    if contract is None:
         return []
-    price: int = book.last_trade
-    if contract.settlement_price is not None:
-        price = contract.settlement_price
     found: list[PositionRecord] = []
     for name in contract.positions if account is None else [account]:
         position = contract.positions.get(name)
         if position is not None and position.has_traded:
-            value = contract.value(position.quantity, price)
-            amounts = [position.paid, value, capped(value - position.paid)]
-            paid, worth, profit = [Number(amount, settlement.quote_decimals) for amount in amounts]
-            quantity = Number(position.quantity, book.listing.quantity_decimals)
-            found.append(PositionRecord(name, book.symbol, quantity, paid, worth, profit))
+            found.append(position_record(book, name, position.quantity, position.paid, price_of_positions(book)))
     return found
+
+
+def price_of_positions(book: OrderBook) -> int:
+    """The price that gives them their value: that of the settlement, or else the last trade."""
+    contract = book.listing.contract
+    price: int = book.last_trade
+    return price if contract is None or contract.settlement_price is None else contract.settlement_price
+
+
+def position_record(book: OrderBook, account: str, quantity: int, paid: int, price: int) -> PositionRecord:
+    settlement, contract = book.listing.settlement, book.listing.contract
+    assert settlement is not None
+    assert contract is not None
+    value = contract.value(quantity, price)
+    cost, worth, profit = [Number(amount, settlement.quote_decimals) for amount in [paid, value, capped(value - paid)]]
+    return PositionRecord(account, book.symbol, Number(quantity, book.listing.quantity_decimals), cost, worth, profit)

@@ -93,7 +93,7 @@ def skipped(numbers: Sequence[int], why: str) -> list[str]:
 def names_columns(line: bytes) -> bool:
     """Whether a table can begin with this line."""
     text = line.decode(errors="replace")
-    return _known_names(text.split(_delimiter([text]))) >= _FEWEST_KNOWN_NAMES
+    return _known_names(text.split(_delimiter([text], _known_names))) >= _FEWEST_KNOWN_NAMES
 
 
 def decoded(text: bytes) -> str:
@@ -103,9 +103,14 @@ def decoded(text: bytes) -> str:
         return text.decode("cp1252", errors="replace")  # What Excel on Windows saves as plain CSV.
 
 
-def sheet_of_text(text: bytes) -> Sheet:
+def _known_names(cells: Iterable[str]) -> int:
+    return sum(field_named(cell) is not None for cell in cells)
+
+
+def sheet_of_text(text: bytes, known_names: Callable[[Iterable[str]], int] = _known_names) -> Sheet:
+    """`known_names` counts the cells that name a column."""
     lines = [f"{line}\n" for line in decoded(text).split("\n")]  # csv would join the lines of a cell without this.
-    delimiter = _delimiter(lines)
+    delimiter = _delimiter(lines, known_names)
 
     def rows() -> Iterator[Row]:
         reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True)
@@ -122,13 +127,7 @@ def sheet_of_text(text: bytes) -> Sheet:
     return Sheet(rows, delimiter)
 
 
-def _delimiter(lines: Sequence[str]) -> str:
+def _delimiter(lines: Sequence[str], known_names: Callable[[Iterable[str]], int]) -> str:
     """The delimiter that gives the most known column names in one line."""
     first = lines[:MOST_ROWS_BEFORE_NAMES]
-    return max(
-        DELIMITERS, key=lambda delimiter: max((_known_names(line.split(delimiter)) for line in first), default=0)
-    )
-
-
-def _known_names(cells: Iterable[str]) -> int:
-    return sum(field_named(cell) is not None for cell in cells)
+    return max(DELIMITERS, key=lambda delimiter: max((known_names(line.split(delimiter)) for line in first), default=0))

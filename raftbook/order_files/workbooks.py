@@ -34,6 +34,8 @@ from raftbook.order_files.unseen import (
 
 _OF_DAMAGE: Final = (CalamineError, BadZipFile, ParseError, zlib.error, struct.error, EOFError, KeyError, ValueError)
 _NO_HEIGHT: Final = "is in a row without a height, which some programs show and others hide; set its height, or hide it"
+_Choice = str | Callable[[dict[str, Sheet]], str] | None
+"""The name of a sheet, or a function that chooses one of the visible sheets."""
 
 
 class _Cells(NamedTuple):
@@ -43,7 +45,7 @@ class _Cells(NamedTuple):
     table: list[list[object]]
 
 
-def sheet_of_workbook(data: bytes, notes: list[str], name: str | None = None) -> Sheet:
+def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None) -> Sheet:
     """The sheet with this name, or else the first visible one that has the column names of orders.
 
     Raises InvalidCommandError if there is none, or if the workbook was saved with another sheet of orders open.
@@ -70,7 +72,7 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: str | None = None) ->
     return Sheet(lambda: (row for row in sheet.rows() if row.number not in hidden))
 
 
-def _read(data: bytes, notes: list[str], name: str | None) -> tuple[_Cells, Unseen]:
+def _read(data: bytes, notes: list[str], name: _Choice) -> tuple[_Cells, Unseen]:
     if not data.startswith(ZIP):
         cells = _choose_sheet(data, notes, name, partial(active_in_xls, data))
         return cells, in_xls(data, cells.sheet.name)
@@ -98,7 +100,7 @@ def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
     return InvalidCommandError("this is a zip archive, not a workbook; if it holds a file of orders, unpack it")
 
 
-def _choose_sheet(data: bytes, notes: list[str], name: str | None, active: Callable[[], str]) -> _Cells:
+def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str]) -> _Cells:
     book = load_workbook(BytesIO(data))
     filled: dict[str, _Cells] = {}
     visible: dict[str, Sheet] = {}
@@ -111,6 +113,8 @@ def _choose_sheet(data: bytes, notes: list[str], name: str | None, active: Calla
                 filled[one.name] = cells
                 if one.visible == SheetVisibleEnum.Visible:
                     visible[one.name] = sheet
+    if callable(name):
+        name = name(visible)
     if not filled:
         raise InvalidCommandError("the workbook is empty; it has no orders")
     called = {one: one if one in visible else f"{one} (hidden)" for one in filled}

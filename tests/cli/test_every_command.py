@@ -81,6 +81,8 @@ ELSEWHERE = {
     "sandbox": "tests/sandbox/running, with nodes of its own",
     "bench": "tests/cli/test_bench.py, with nodes of its own",
     "account revoke": "tests/cli/test_account.py, which knows the id of a key",
+    "account import": "tests/group/test_import.py, with a roster",
+    "ranking": "tests/system/test_documentation.py, which follows docs/group.md",
     "fix password": "tests/doors/fix/test_door.py, which logs on with it",
     "fix end": "tests/doors/fix/test_operating.py, with sessions",
     "fix reset": "as well",

@@ -19,6 +19,7 @@ PAGES = {
         "docs/order-files.md",
     ): ("for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"),
     ("docs/money.md", "docs/binance/index.md", "docs/linked-orders.md"): "curl -sf http://127.0.0.1:8101/readyz",
+    ("docs/group.md",): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/sandbox.md",): "curl -sf http://127.0.0.1:8101/readyz",
 }
 """Those of one row are read one after the other, by the same reader. The command succeeds when the nodes are ready."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import typer
 
+from cli.commands.group import import_
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.submission import submits
@@ -87,6 +88,9 @@ def create(
             f"\nIn trading programs for Binance, the API key is {command.key_id}, and the secret is "
             f"{f'{hmac_secret}, or' if hmac_secret else ''}\n\n{pem}"
         )
+
+
+app.command("import")(import_)
 
 
 def _new_key(name: str, role: str, accounts: str | None, public_key: str) -> CreateKey:

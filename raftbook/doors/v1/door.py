@@ -19,6 +19,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.desk.service import Node
+from raftbook.doors.v1.group.endpoints import GroupHandlers
 from raftbook.doors.v1.http.accounts import AccountHandlers
 from raftbook.doors.v1.http.cluster import ClusterHandlers
 from raftbook.doors.v1.http.commands import command_routes
@@ -40,7 +41,7 @@ from raftbook.server.formats.problems import problem_of, problem_response, unexp
 from raftbook.server.middleware import AnswerHeaders
 from raftbook.sharding.desk import ShardDesk
 
-OPEN_PATHS: Final = ("/", "/admin", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
+OPEN_PATHS: Final = ("/", "/admin", "/ranking", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
 """Routes without a declaration: the pages and the documentation need no key, and the stream asks for one itself."""
 
 Metrics = Callable[[], Iterable[Metric]]
@@ -57,7 +58,7 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     readers = [kind(desk) for kind in (OrderReadHandlers, MarketHandlers, AccountHandlers, HistoryHandlers)]
     endpoints = [
         *command_routes(desk),
-        *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), metrics),
+        *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]

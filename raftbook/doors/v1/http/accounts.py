@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Final, TypeVar
 
 from msgspec import Raw
 from starlette.requests import Request
@@ -25,6 +25,7 @@ from raftbook.vocabulary.types import FEE_DECIMALS
 SLICE_ACCOUNTS: Final = 100
 """How many accounts' balances are written in one turn of the loop. It takes 1 to 3 ms."""
 _TAG: Final = "Accounts"
+_FoundT = TypeVar("_FoundT")
 
 
 class AccountHandlers(Handlers):
@@ -78,13 +79,21 @@ class AccountHandlers(Handlers):
 async def balances_of_all(
     feed: Callable[[], Feed], asset: str | None, turn: Callable[[], Awaitable[None]]
 ) -> tuple[int, list[Raw]]:
-    """The balances of all accounts at one log index, by account and asset. Waits for `turn` between two slices.
+    """The balances of all accounts at one log index, by account and asset."""
+    index, found = await of_all_accounts(feed, lambda exchange, account: _texts(exchange, account, asset), turn)
+    return index, [text for account in sorted(found) for text in found[account]]
+
+
+async def of_all_accounts(
+    feed: Callable[[], Feed], read: Callable[[Exchange, str], _FoundT], turn: Callable[[], Awaitable[None]]
+) -> tuple[int, dict[str, _FoundT]]:
+    """What `read` says of the money of each account, at one log index. Waits for `turn` between two slices.
 
     Meanwhile the node applies entries. Accounts whose balances may have changed are read again.
     """
     index = -1
     waiting: list[str] = []
-    found: dict[str, list[Raw]] = {}
+    found: dict[str, _FoundT] = {}
     while True:
         latest = feed()
         exchange, entries = latest.exchange, latest.entries_after(index)
@@ -95,10 +104,10 @@ async def balances_of_all(
         else:
             changed = changed.union(*(accounts_with_money(entry.events, exchange.instruments) for entry in entries))
         for account in (*filter(None, changed), *waiting[-SLICE_ACCOUNTS:]):
-            found[account] = _texts(exchange, account, asset)
+            found[account] = read(exchange, account)
         del waiting[-SLICE_ACCOUNTS:]
         if not waiting:
-            return index, [text for account in sorted(found) for text in found[account]]
+            return index, found
         await turn()
 
 

@@ -79,6 +79,8 @@ class Endpoint:
     query: tuple[Parameter, ...] = ()
     command: str | None = None
     """The `op` of the command that it submits, or MANY."""
+    body: type | None = None
+    """The type of a body that is no command."""
     example: object = None
     """A body, for OpenAPI."""
     problems: tuple[Codes, ...] = ()

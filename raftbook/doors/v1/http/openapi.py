@@ -137,6 +137,7 @@ class _Schemas:
     def __init__(self, routes: Sequence[EndpointRoute], limits: LimitsConfig) -> None:
         self.limits = limits
         kinds: list[Any] = [kind for route in routes for kind in route.declared.answers]
+        kinds += [route.declared.body for route in routes if route.declared.body is not None]
         commands = reduce(or_, FORMS.values())
         schemas, self.components = msgspec.json.schema_components([commands, Problem, *kinds], ref_template=_REF)
         self.problem = schemas[1]
@@ -202,8 +203,9 @@ def _operation(route: EndpointRoute, schemas: _Schemas, *, requires_keys: bool) 
             *(_parameter(parameter, "query", schemas.limits) for parameter in declared.query),
         ],
     }
-    if declared.command is not None and declared.method != "DELETE":
-        said = {"schema": schemas.of_body(route), "example": declared.example}
+    if declared.body is not None or (declared.command is not None and declared.method != "DELETE"):
+        schema = schemas.of_body(route) if declared.body is None else schemas.of((declared.body,))
+        said = {"schema": schema, "example": declared.example}
         content = dict.fromkeys((JSON, CBOR), said)
         operation["requestBody"] = {"required": True, "content": content}
     protected = {} if declared.role is None else problem_codes.PROTECTED

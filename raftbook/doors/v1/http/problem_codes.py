@@ -79,6 +79,7 @@ UNKNOWN_SYMBOL: Final[Codes] = {404: ("unknown_symbol",)}
 UNKNOWN_ASSET: Final[Codes] = {404: ("unknown_asset",)}
 UNKNOWN_ORDER: Final[Codes] = {404: ("unknown_order",)}
 NOT_HELD: Final[Codes] = {404: ("not_held",)}
+RANKING_OFF: Final[Codes] = {409: ("ranking_off",)}
 HMAC_SECRET: Final[Codes] = {409: ("no_hmac_secret",)}
 CERTIFYING: Final[Codes] = {400: ("certificate_invalid",), 404: ("unknown_node",), 409: ("no_ca_key",)}
 SESSION_CONTROL: Final[Codes] = {

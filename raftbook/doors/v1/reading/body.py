@@ -73,6 +73,16 @@ async def read_fields(request: Request, query: Query, limits: LimitsConfig) -> d
     return _joined(await _read_object(request, limits), _fields_outside(query))
 
 
+async def read_document(request: Request, limits: LimitsConfig, kind: type[_ReadT]) -> _ReadT:
+    """A body that is no command. Raises the same errors as `read_command`."""
+    is_cbor = body_media_type(request) == CBOR
+    body = await read_body(request.scope, request.receive, limits.max_body_bytes)
+    try:
+        return msgspec.convert(fields_from_cbor(body), kind) if is_cbor else msgspec.json.decode(body, type=kind)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        malformed("body", str(error)[:200])
+
+
 async def read_array(
     request: Request, limits: LimitsConfig, read: Callable[[Source], _ReadT]
 ) -> list[_ReadT | InvalidCommandError]:

@@ -17,6 +17,7 @@ import { Balances, Costs, Positions } from "./trading/funds.js";
 import { Instrument } from "./market/instrument.js";
 import { startKeyDialog } from "./frame/key_dialog.js";
 import { Ladder } from "./market/ladder.js";
+import { takeLink } from "./frame/link.js";
 import { MarketList } from "./market/markets.js";
 import { NodeList, nameOf } from "./connection/nodes.js";
 import { asNo, describe, Ticket } from "./trading/order_entry.js";
@@ -44,7 +45,8 @@ const ACCOUNTS_KEPT = 8;
 const USUAL_PRICE_LENGTH = 10;
 
 const nodes = new NodeList(location.origin);
-const credentials = new Credentials(sessionStorage);
+const credentials = new Credentials(sessionStorage, localStorage);
+const linkedAccount = takeLink(credentials);
 const api = new Api(nodes, credentials);
 const stream = new Stream(nodes, credentials, api, useAccountsOfKey);
 
@@ -505,7 +507,7 @@ function showSingleNode(isSingle) {
   if (isSingle && document.body.dataset.tab === "cluster") startedTabs.show("chart");
 }
 
-showAccount(recentAccounts()[0] ?? "default");
+showAccount(ACCOUNT.test(linkedAccount ?? "") ? linkedAccount : (recentAccounts()[0] ?? "default"));
 stream.start();
 clusterView.start();
 keepInstruments();

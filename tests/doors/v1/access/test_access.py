@@ -38,12 +38,14 @@ from tests.support.sample_orders import order
 
 NEEDED = {
     "GET /": None,
+    "GET /admin": None,
     "GET /assets/{name:path}": None,
     "GET /docs": None,
     "GET /docs/{name:path}": None,
     "GET /healthz": None,
     "GET /metrics": Role.READ,
     "GET /openapi.json": None,
+    "GET /ranking": None,
     "GET /readyz": None,
     "GET /v1/stream": None,
     "GET /v1/accounts/{account}": Role.READ,
@@ -63,6 +65,7 @@ NEEDED = {
     "GET /v1/orders": Role.READ,
     "GET /v1/orders/by-client-id/{account}/{client_order_id}": Role.READ,
     "GET /v1/orders/{order_id}": Role.READ,
+    "GET /v1/ranking": Role.READ,
     "GET /v1/submissions/{origin}/{sequence}": Role.READ,
     "GET /v1/tickers": Role.READ,
     "GET /v1/trades": Role.READ,
@@ -98,6 +101,7 @@ NEEDED = {
     "POST /v1/instruments/{symbol}/fees": Role.ADMIN,
     "POST /v1/instruments/{symbol}/uncross": Role.ADMIN,
     "POST /v1/keys": Role.ADMIN,
+    "POST /v1/roster": Role.ADMIN,
     "POST /v1/transfers": Role.ADMIN,
     "POST /v1/withdrawals": Role.ADMIN,
 }

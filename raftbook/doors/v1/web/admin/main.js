@@ -13,6 +13,7 @@ import { NodeList, nameOf } from "../connection/nodes.js";
 import { Credentials } from "../connection/signing.js";
 import { startKeyDialog } from "../frame/key_dialog.js";
 import { startTheme } from "../frame/theme.js";
+import { groupView } from "../group/group_view.js";
 
 /**
  * The views by their name in the address. `make(venue, subject)` returns {panels, refresh}. `subject` is what follows the slash
@@ -23,6 +24,7 @@ const VIEWS = [
   { name: "schedule", title: "Schedule", make: scheduleView },
   { name: "settle", title: "Settle", make: settleView },
   { name: "accounts", title: "Accounts", make: accountsView },
+  { name: "group", title: "Group", make: (venue) => groupView(venue, credentials) },
   { name: "money", title: "Money", make: moneyView },
 ];
 const INTERVAL_MS = 2_000;

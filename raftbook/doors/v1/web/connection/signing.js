@@ -1,5 +1,5 @@
-// API keys in the browser. The secret stays in this tab (sessionStorage). A `trade` or `admin` key signs requests and is never
-// sent. raftbook/security/signing.py defines what is signed.
+// API keys in the browser. The secret stays in this tab, or on this device if the user asks. A `trade` or `admin` key signs
+// requests and is never sent. raftbook/security/signing.py defines what is signed.
 
 import { clusterClock } from "../basics/cluster_clock.js";
 
@@ -20,15 +20,17 @@ export function parseKey(text) {
 
 export class Credentials {
   #storage;
+  #lasting;
   #key = null;
   #signer = null;
   /** Signs by the cluster's clock, since this computer's own is wrong. */
   #usesClusterClock = false;
 
-  /** `storage` is sessionStorage, or something like it. */
-  constructor(storage) {
+  /** `storage` is sessionStorage, or something like it. `lasting` is localStorage, on a page that can remember a key. */
+  constructor(storage, lasting = null) {
     this.#storage = storage;
-    const stored = storage.getItem(STORED_AS);
+    this.#lasting = lasting;
+    const stored = storage.getItem(STORED_AS) ?? lasting?.getItem(STORED_AS) ?? null;
     this.#key = stored === null ? null : parseKey(stored);
   }
 
@@ -51,9 +53,19 @@ export class Credentials {
     return this.#usesClusterClock;
   }
 
+  get isRemembered() {
+    return this.#key !== null && this.#lasting?.getItem(STORED_AS) === this.#key.text;
+  }
+
+  /** Keeps the key after the tab is closed, until it is removed or replaced. */
+  remember() {
+    if (this.#key !== null) this.#lasting.setItem(STORED_AS, this.#key.text);
+  }
+
   /** Uses this key from now on; null uses none. */
   use(key) {
     this.#key = key;
+    if (!this.isRemembered) this.#lasting?.removeItem(STORED_AS);
     this.#signer = null;
     if (key === null) this.#storage.removeItem(STORED_AS);
     else this.#storage.setItem(STORED_AS, key.text);
@@ -92,15 +104,18 @@ export class Credentials {
   }
 }
 
-function importSeed(secret) {
-  const seed = Uint8Array.from(atob(`${secret.replace(/-/g, "+").replace(/_/g, "/")}=`), (each) => each.charCodeAt(0));
-  return crypto.subtle.importKey("pkcs8", Uint8Array.from([...PKCS8_PREFIX, ...seed]), "Ed25519", false, ["sign"]);
+export function importSeed(secret, { isExtractable = false } = {}) {
+  return crypto.subtle.importKey("pkcs8", Uint8Array.from([...PKCS8_PREFIX, ...fromBase64Url(secret)]), "Ed25519", isExtractable, ["sign"]);
 }
 
-function toBase64Url(bytes) {
+export function fromBase64Url(text) {
+  return Uint8Array.from(atob(text.replace(/-/g, "+").replace(/_/g, "/")), (each) => each.charCodeAt(0));
+}
+
+export function toBase64Url(bytes) {
   return btoa(String.fromCharCode(...bytes)).replace(/\+/g, "-").replace(/\//g, "_").replace(/=+$/, "");
 }
 
-function toHex(buffer) {
+export function toHex(buffer) {
   return [...new Uint8Array(buffer)].map((each) => each.toString(16).padStart(2, "0")).join("");
 }

@@ -16,7 +16,7 @@ export function startKeyDialog(credentials, changed) {
   const error = byId("key-error");
   const showKey = () => {
     const { key } = credentials;
-    setText(byId("key-now"), key === null ? "" : `In use: ${key.keyId} (${ROLE_WORDS[key.role]})`);
+    setText(byId("key-now"), key === null ? "" : `In use: ${key.keyId} (${ROLE_WORDS[key.role]})${credentials.isRemembered ? ", remembered on this device" : ""}`);
     byId("key-forget").hidden = key === null;
     byId("open-key").classList.toggle("active", key !== null);
   };

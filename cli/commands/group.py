@@ -1,0 +1,241 @@
+"""`raftbook account import` and `raftbook ranking`: a group of people, from its roster to its result."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.display.errors import WrongUsageError, tell
+from cli.display.output import print_result, wants_table
+from cli.display.tables import ASK_STYLE, BID_STYLE, Cell, Column, FittingTable, Json
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+    from raftbook.group.keys import PersonalKey
+    from raftbook.group.roster import Roster
+
+app = typer.Typer()
+
+_COMMANDS_AT_ONCE: Final = 200
+_AGAIN: Final = "run the same command again: it adds only what is missing"
+
+
+def _profit(row: Json) -> Cell:
+    profit = row["profit"]
+    if profit is None or not profit.strip("0."):
+        return profit or "unknown"
+    return (profit, ASK_STYLE) if profit.startswith("-") else (f"+{profit}", BID_STYLE)
+
+
+STANDINGS: Final = (
+    Column("rank", "rank", right=True),
+    Column("account", "account"),
+    Column("value", "value", right=True),
+    Column("profit", _profit, right=True),
+    Column("without", "without", rare=True),
+)
+
+
+@app.command()
+@options.grouped
+def ranking(
+    *,
+    asset: str | None = options.text(
+        "--in", "ASSET", "The asset of all figures, such as USD. The default is the quote asset of all markets."
+    ),
+    read: options.Read,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Shows the value and the profit of each account, the best first.
+
+    It needs an admin key, unless the nodes have `enabled = true` under `[ranking]`.
+    """
+    found = talk(access, lambda client: client.ranking(asset, **read._asdict()))
+    rows = ({**row, "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"])
+    title = f"Ranking by {found['ranked_by']}, in {found['asset']}"
+    print_result(found, output, lambda _: FittingTable(title, STANDINGS, rows))
+    for warning in found["warnings"]:
+        tell(warning)
+
+
+def _deposits(row: Json) -> str:
+    return ", ".join(f"{one['amount']} {one['asset']}{' (before)' * one['is_done']}" for one in row["deposits"])
+
+
+PEOPLE: Final = (
+    Column("line", "line", right=True, rank=2),
+    Column("name", "name", wrapped=True),
+    Column("account", "account"),
+    Column("deposits", _deposits, wrapped=True),
+    Column("key", "key", rank=1, rare=True),
+)
+
+
+@options.grouped
+def import_(
+    *,
+    file: str = typer.Argument(metavar="FILE", help="The roster: CSV or a workbook, with a column such as name."),
+    deposits: list[str] | None = options.text(
+        "--deposit", "AMOUNT", "For everybody without an amount in the roster, such as 1000USD. One for each asset."
+    ),
+    cards: str | None = options.text("--cards", "FILE", "Where the sheet goes. For people.csv: people-cards.html."),
+    page_url: str | None = options.text(
+        "--page-url", "URL", "The address at which people reach the trading page. The default is that of the node."
+    ),
+    sheet: str | None = options.text("--sheet", "NAME", "The sheet of a workbook, if several have people."),
+    dry_run: bool = options.flag("--dry-run", "Check the roster and show what would be done. Change nothing."),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Makes an account, a key and deposits for each person of a roster, and a sheet of cards with QR codes.
+
+    It adds only what is missing, so you can run it again. The same admin key always prints the same cards.
+    """
+    import msgspec
+
+    from raftbook.config.cluster import is_loopback
+    from raftbook.group.cards import link_of, sheet_of
+
+    try:
+        data = Path(file).read_bytes()
+    except OSError as error:
+        raise WrongUsageError(f"cannot read {file}: {error.strerror}") from error
+    if page_url is not None:
+        _check_page_url(page_url)
+    path = Path(cards) if cards else Path(file).with_name(f"{Path(file).stem}-cards.html")
+
+    async def run(client: RaftbookClient) -> tuple[Roster, dict[str, PersonalKey], str]:
+        try:
+            roster = await _read(client, data, deposits or [], sheet)
+        except InvalidCommandError as error:
+            raise WrongUsageError(f"{file} was not imported, and nothing has changed:\n{error}") from error
+        for note in roster.notes:
+            tell(note)
+        keys = await _keys(client, roster, access.api_key)
+        if not dry_run:
+            await _send(client, roster, keys)
+        return roster, keys, page_url or client.url
+
+    with nullcontext() if dry_run else _private_file(path) as draft:
+        roster, keys, url = talk(access, run)
+        foreign = {account: one.key_id for account, one in keys.items() if one.key is None}
+        links = [
+            (person, link_of(url, person.account, keys[person.account].key if keys else None))
+            for person in roster.people
+            if person.account not in foreign
+        ]
+        if draft is not None and links:
+            draft.write_text(sheet_of(links), encoding="utf-8")
+            draft.replace(path)
+    rows = [msgspec.to_builtins(person) for person in roster.people]
+    for row in rows:
+        if (key := keys.get(row["account"])) is not None:
+            row |= {"key": key.state, "key_id": None if dry_run and key.state == "new" else key.key_id}
+    new_keys = sum(key.state == "new" for key in keys.values())
+    new_deposits = sum(not one.is_done for person in roster.people for one in person.deposits)
+    written = None if dry_run or not links else str(path)
+    result = {"people": rows, "new_keys": new_keys, "new_deposits": new_deposits, "cards": written, "dry_run": dry_run}
+    print_result(result, output, lambda _: FittingTable(None, PEOPLE, rows))
+    if wants_table(output):
+        print(f"People: {len(rows)}. New keys: {new_keys}. New deposits: {new_deposits}.")
+        if dry_run or written:
+            print(f"Print {written}, and give each person their card." if written else "Dry run: nothing has changed.")
+    for account, key_id in foreign.items():
+        tell(f"no card for {account}: another admin key made its key; import with that one, or revoke {key_id} first")
+    if not keys:
+        tell("the cards have no keys, since you gave no admin key; everybody can trade for every account")
+    if is_loopback(urlsplit(url).hostname or ""):
+        tell(f"the links lead to {url}, which only this machine can reach; for phones, give --page-url")
+
+
+def _check_page_url(url: str) -> None:
+    import re
+
+    if re.fullmatch(r"https://[\w.\[\]:-]{1,260}/?|http://(localhost|127[0-9.]+|\[::1\])(:[0-9]+)?/?", url) is None:
+        raise WrongUsageError(
+            "--page-url: expected an address such as https://exchange.example.com; on other machines, browsers sign "
+            "with a key only over https"
+        )
+
+
+@contextmanager
+def _private_file(path: Path) -> Iterator[Path]:
+    """A new file beside `path` that only its owner can read. It is removed unless it has been renamed."""
+    import os
+
+    from raftbook.group.cards import FIRST_LINES
+
+    try:
+        if path.exists() and not (path.is_file() and path.read_bytes().startswith(FIRST_LINES.encode())):
+            raise WrongUsageError(f"{path} exists and is not a sheet of cards; name another file with --cards")
+        descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    except OSError as error:
+        raise WrongUsageError(f"cannot write {path}: {error.strerror}; name another file with --cards") from error
+    os.close(descriptor)
+    try:
+        yield Path(name)
+    finally:
+        Path(name).unlink(missing_ok=True)
+
+
+async def _read(client: RaftbookClient, data: bytes, for_all: list[str], sheet: str | None) -> Roster:
+    from raftbook.group.roster import mark_done, read_roster
+
+    assets = {one["asset"]: one["decimals"] for one in await client.assets(consistency="linearizable")}
+    roster = read_roster(data, assets, for_all, sheet)
+    earlier: dict[tuple[str, str], str] = {}
+    is_complete = True
+    async for page in client.history("transfers"):
+        earlier |= {(one["account"], one["reference"]): one["amount"] for one in page if one["op"] == "deposit"}
+        is_complete &= not page.complete_from
+    mark_done(roster, earlier, is_complete=is_complete)
+    return roster
+
+
+async def _keys(client: RaftbookClient, roster: Roster, api_key: str | None) -> dict[str, PersonalKey]:
+    """Empty without an admin key, which only a cluster without keys allows."""
+    from raftbook.group.keys import keys_of
+    from raftbook.security.signing import parse_key
+
+    if api_key is None:
+        return {}
+    listed = await client.keys(consistency="linearizable")
+    return keys_of((person.account for person in roster.people), parse_key(api_key), listed)
+
+
+async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, PersonalKey]) -> None:
+    from raftbook.group.keys import creation_of
+
+    work: list[tuple[int, dict[str, object]]] = []
+    for person in roster.people:
+        if (own := keys.get(person.account)) is not None and own.key is not None and own.state == "new":
+            work.append((person.line, creation_of(own.key, person.account)))
+        for one in person.deposits:
+            if not one.is_done:
+                fields = {"asset": one.asset, "amount": one.amount, "reference": one.reference}
+                work.append((person.line, {"op": "deposit", "account": person.account, **fields}))
+    for start in range(0, len(work), _COMMANDS_AT_ONCE):
+        part = work[start : start + _COMMANDS_AT_ONCE]
+        try:
+            reports = await client.submit_many([command for _, command in part])
+        except OutcomeUnknownError as error:
+            raise OutcomeUnknownError(f"the import may be incomplete, since an answer was lost; {_AGAIN}") from error
+        for (line, command), report in zip(part, reports, strict=True):
+            if report["status"] == "rejected":
+                what, why = (
+                    "deposit" if command["op"] == "deposit" else "key",
+                    report.get("detail", report.get("reason")),
+                )
+                raise RaftbookError(
+                    f"the import stopped: the {what} of line {line} was refused ({why}); correct that, and {_AGAIN}"
+                )

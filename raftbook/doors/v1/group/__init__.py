@@ -1,0 +1,1 @@
+"""The endpoints for a group of people: its roster and its ranking."""

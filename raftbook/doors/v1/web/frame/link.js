@@ -1,0 +1,45 @@
+// The link on a person's card: /#account=NAME&key=KEY. Browsers never send the fragment, so no server sees the key.
+
+import { element } from "../basics/dom.js";
+import { parseKey } from "../connection/signing.js";
+
+function fieldsOfLink() {
+  const fields = new URLSearchParams(location.hash.slice(1));
+  return location.hash.includes("=") && (fields.has("key") || fields.has("account")) ? fields : null;
+}
+
+/** Uses the key of the link, and removes it from the address bar. Returns the account of the link, or null. */
+export function takeLink(credentials) {
+  // A link that is opened in this tab changes only the fragment.
+  addEventListener("hashchange", () => fieldsOfLink() !== null && location.reload());
+  const fields = fieldsOfLink();
+  if (fields === null) return null;
+  history.replaceState(null, "", location.pathname + location.search);
+  if (fields.has("key")) {
+    const key = parseKey(fields.get("key"));
+    if (key === null) {
+      ask("The key in this link is incomplete. Scan the code again, or copy the whole link.", { Close: () => {} });
+      return null;
+    }
+    credentials.use(key);
+    if (!credentials.isRemembered) {
+      ask("Remember your key on this device? Say no if other people use it too.", { No: () => {}, Remember: () => credentials.remember() });
+    }
+  }
+  return fields.get("account");
+}
+
+/** Shows a bar that leaves the page usable. `answers` has an action for each button; the last one stands out. */
+function ask(text, answers) {
+  const bar = element("div", { class: "link-bar", role: "status" }, element("p", {}, text));
+  for (const [label, act] of Object.entries(answers)) {
+    const button = element("button", { type: "button", class: "quiet" }, label);
+    button.addEventListener("click", () => {
+      act();
+      bar.remove();
+    });
+    bar.append(button);
+  }
+  bar.lastChild.className = "primary";
+  document.body.append(bar);
+}

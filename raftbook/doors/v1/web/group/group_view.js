@@ -1,0 +1,112 @@
+// The view "Group" of the operator's page: accounts, keys, deposits and cards from a roster, as `raftbook account import` makes them.
+
+import { card } from "./cards.js";
+import { keysOf } from "./keys.js";
+import { button, counted, panel, Table } from "../admin/parts.js";
+import { element, setText } from "../basics/dom.js";
+import { grouped } from "../basics/format.js";
+import { inWords, sentence } from "../basics/reasons.js";
+
+const KEY_WORDS = { new: "new", exists: "exists", foreign: "made with another admin key" };
+const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\])$/;
+const LARGEST_FILE_BYTES = 3_000_000;
+
+export function groupView(venue, credentials) {
+  const file = element("input", { type: "file", name: "roster" });
+  const deposits = element("input", { name: "deposits", placeholder: "1000USD 10ACME", spellcheck: "false", autocapitalize: "off" });
+  const address = element("input", { name: "address", value: location.origin, spellcheck: "false", autocapitalize: "off" });
+  const entry = (label, hint, input) => element("label", { class: "entry" }, element("span", {}, label, element("small", {}, hint)), input);
+  const form = element("div", { class: "roster" }, entry("Roster", "CSV or a workbook", file), entry("For everybody", "optional", deposits), entry("Address of the trading page", "for the links", address));
+  const report = element("p", { class: "roster-report", role: "status" });
+  const table = new Table({
+    columns: [
+      { title: "Name", cell: ({ name }) => element("bdi", {}, name) },
+      { title: "Account", cell: ({ account }) => account },
+      { title: "Deposits", cell: (person) => person.deposits.map(({ amount, asset, is_done }) => `${grouped(amount)} ${asset}${is_done ? " (before)" : ""}`).join(", ") },
+      { title: "Key", cell: ({ key }) => KEY_WORDS[key?.state] ?? "none" },
+    ],
+    key: ({ account }) => account,
+    empty: "Choose a list with a column such as name or email. The exchange does not store the names.",
+  });
+  const cards = element("div", { class: "cards" });
+  const cardsPanel = panel("Cards", [button("Print", () => print(), "primary")], cards);
+  let isBusy = false;
+
+  const tell = (kind, ...lines) => {
+    report.dataset.kind = kind;
+    setText(report, lines.map(sentence).join("\n"));
+  };
+  const clear = () => {
+    tell("plain");
+    table.show([]);
+    cards.replaceChildren();
+    cardsPanel.hidden = true;
+  };
+  /** An import reads the roster again, so that it adds only what is missing at that moment. */
+  const run = async (isForReal) => {
+    if (isBusy) return;
+    isBusy = form.inert = true;
+    clear();
+    try {
+      const page = pageOf(address.value);
+      const { people, notes } = await plan(venue, credentials.key, file.files[0], deposits.value);
+      const work = people.flatMap((person) => commandsOf(person).map((command) => ({ person, command })));
+      const count = (op) => work.filter(({ command }) => command.op === op).length;
+      const what = `${counted(count("create_key"), "key")} and ${counted(count("deposit"), "deposit")}`;
+      table.show(people);
+      if (isForReal) await send(venue, work);
+      tell("plain", isForReal ? `Imported: ${what}` : `Nothing has changed yet. The import will add ${what}`, ...notes, ...warnings(people, page));
+      if (isForReal) cards.append(...people.filter(({ key }) => key?.state !== "foreign").map((person) => card(person, person.key?.text, page.origin)));
+      cardsPanel.hidden = cards.childElementCount === 0;
+    } catch (error) {
+      tell("bad", ...error.message.split("\n"));
+    }
+    isBusy = form.inert = false;
+  };
+  form.addEventListener("input", clear);
+  clear();
+  const tools = [element("a", { href: "/ranking" }, "Ranking"), button("Check", () => run(false)), button("Import", () => run(true), "primary")];
+  return { panels: [panel("Group", tools, form, report, table.node), cardsPanel], refresh: () => {} };
+}
+
+function pageOf(text) {
+  const page = URL.canParse(text) ? new URL(text) : null;
+  if (page?.protocol === "https:" || (page?.protocol === "http:" && LOOPBACK.test(page.hostname))) return page;
+  throw new Error("write an address such as https://exchange.example.com; on other machines, browsers sign with a key only over https");
+}
+
+/** The people of the roster, each with a `key` if an admin key is in use. This changes nothing. */
+async function plan(venue, admin, file, deposits) {
+  if (file === undefined) throw new Error("choose the file of a roster first");
+  if (file.size > LARGEST_FILE_BYTES) throw new Error("this file is too large for a roster; save its sheet as CSV");
+  const bytes = await file.arrayBuffer().catch(() => {
+    throw new Error("the file has changed or cannot be read; choose it again");
+  });
+  const encoded = btoa(Array.from(new Uint8Array(bytes), (byte) => String.fromCharCode(byte)).join(""));
+  // An amount ends with its asset, so "1 000 USD, 10 ACME" has two.
+  const amounts = deposits.trim().split(/(?<=[A-Za-z]\d*)[\s,;]+/).filter(Boolean);
+  const { document: listed, node } = await venue.api.get("/v1/keys?consistency=linearizable");
+  const { people, notes } = await venue.api.post(node, "/v1/roster", JSON.stringify({ file: encoded, deposits: amounts }));
+  const keys = admin === null ? new Map() : await keysOf(people.map(({ account }) => account), admin, listed);
+  return { people: people.map((person) => ({ ...person, key: keys.get(person.account) })), notes };
+}
+
+function commandsOf({ account, key, deposits }) {
+  const missing = deposits.filter(({ is_done }) => !is_done).map(({ asset, amount, reference }) => ({ op: "deposit", account, asset, amount, reference }));
+  return key?.state === "new" ? [key.command, ...missing] : missing;
+}
+
+async function send(venue, work) {
+  const reports = await venue.submit(work.map(({ command }) => command));
+  const first = reports.findIndex(({ status }) => status !== "accepted");
+  if (first === -1) return;
+  const { detail, reason } = reports[first];
+  throw new Error(`The import is incomplete\nLine ${work[first].person.line}: ${detail ?? inWords(reason)}\nImport again: that adds only what is missing`);
+}
+
+function warnings(people, page) {
+  const lines = people.filter(({ key }) => key?.state === "foreign").map(({ account, key }) => `no card for ${account}: import with the admin key that made its key, or revoke ${key.keyId} first`);
+  if (people[0].key === undefined) lines.push("the cards have no keys, since no admin key is in use; everybody can trade for every account");
+  if (LOOPBACK.test(page.hostname)) lines.push(`the links lead to ${page.origin}, which only this machine can reach`);
+  return lines;
+}

@@ -1,0 +1,84 @@
+// The ranking for a projector: /ranking, or /ranking?in=USD. It asks the node again every few seconds.
+
+import { byId, element, setText } from "../basics/dom.js";
+import { grouped } from "../basics/format.js";
+import { keyProblem } from "../basics/reasons.js";
+import { Api, Refused } from "../connection/api.js";
+import { NodeList } from "../connection/nodes.js";
+import { Credentials } from "../connection/signing.js";
+import { startKeyDialog } from "../frame/key_dialog.js";
+import { takeLink } from "../frame/link.js";
+
+const INTERVAL_MS = 3_000;
+const ROWS_PER_TABLE = 15;
+const LEADING_RANKS = 3;
+/** The end of an account that a roster has named. */
+const TAG = /(?=-[0-9a-f]{4}$)/;
+
+const credentials = new Credentials(sessionStorage, localStorage);
+takeLink(credentials);
+const api = new Api(new NodeList(location.origin), credentials);
+const asked = new URLSearchParams(location.search);
+const asset = asked.get("in") ?? asked.get("asset");
+const openKeyDialog = startKeyDialog(credentials, load);
+/** The dialog opens once for each key that is refused. */
+let refusedKey;
+
+async function load() {
+  let problem = "";
+  try {
+    show((await api.get(asset === null ? "/v1/ranking" : `/v1/ranking?asset=${encodeURIComponent(asset)}`)).document);
+  } catch (error) {
+    if (!(error instanceof Refused)) problem = "The exchange does not answer, so these figures may be out of date.";
+    else if (error.status === 401) problem = keyProblem(error.code, error.key);
+    else if (error.code === "malformed" && asset === null) problem = "The markets have no common asset. Add one to the address, such as /ranking?in=USD";
+    else problem = error.message;
+    if (error.status === 401 && error.key === credentials.key && refusedKey !== error.key) {
+      refusedKey = error.key;
+      openKeyDialog(problem);
+    }
+  }
+  setText(byId("problem"), problem);
+  byId("problem").hidden = problem === "";
+  byId("tables").classList.toggle("stale", problem !== "");
+}
+
+function show({ asset, ranked_by, accounts, warnings }) {
+  setText(byId("about"), `by ${ranked_by}, in ${asset} · ${grouped(accounts.length)} ${accounts.length === 1 ? "account" : "accounts"}`);
+  const texts = withoutNeedlessZeros(accounts);
+  const lastRank = accounts.at(-1)?.rank;
+  const tables = [];
+  for (let start = 0; start < accounts.length; start += ROWS_PER_TABLE) {
+    const head = element("tr", {}, ...["#", "Account", "Value", "Profit"].map((name) => element("th", { class: name.toLowerCase(), scope: "col" }, name)));
+    const rows = accounts.slice(start, start + ROWS_PER_TABLE).map((standing) => row(standing, texts, lastRank));
+    tables.push(element("table", {}, element("thead", {}, head), element("tbody", {}, ...rows)));
+  }
+  byId("tables").replaceChildren(...tables);
+  byId("warnings").replaceChildren(...warnings.map((warning) => element("p", {}, `${warning}.`)));
+}
+
+/** Returns a function that writes an amount with as many decimals as any amount needs, and at least two if it has them. */
+function withoutNeedlessZeros(accounts) {
+  const needed = (amount) => (amount?.split(".")[1] ?? "").replace(/0+$/, "").length;
+  const decimals = accounts.reduce((most, { value, profit }) => Math.max(most, needed(value), needed(profit)), 2);
+  return (amount) => grouped(amount.replace(new RegExp(`(\\.\\d{${decimals}})\\d+`), "$1")).replace("-", "−");
+}
+
+function row({ rank, account, value, profit, unpriced }, text, lastRank) {
+  const [name, tag = ""] = account.split(TAG);
+  const sign = profit === null || !/[1-9]/.test(profit) ? "none" : profit.startsWith("-") ? "loss" : "gain";
+  const colour = { none: "soft", loss: "sell-text", gain: "buy-text" }[sign];
+  return element(
+    "tr",
+    { class: rank <= LEADING_RANKS && rank < lastRank && "leading" },
+    element("td", {}, String(rank)),
+    element("td", { class: "account" }, name, element("small", {}, tag)),
+    element("td", {}, [text(value), ...unpriced].join(" + ")),
+    element("td", { class: colour }, profit === null ? "unknown" : `${sign === "gain" ? "+" : ""}${text(profit)}`),
+  );
+}
+
+for (;;) {
+  if (!document.hidden) await load();
+  await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+}

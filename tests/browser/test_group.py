@@ -1,0 +1,64 @@
+"""The operator imports a roster, a person follows their link, and a projector shows the ranking."""
+
+from __future__ import annotations
+
+from playwright.async_api import expect
+
+from raftbook.client import RaftbookClient
+from raftbook.group.keys import keys_of
+from raftbook.security.signing import format_key
+from tests.browser.conftest import PATIENCE_MS
+from tests.browser.test_keys import KEYS, guarded_cluster, use_key
+
+ROSTER = "Name;USD\nJosé Müller;2000,50\n<img src=x>;\n".encode("cp1252")
+
+
+async def test_from_a_roster_to_the_ranking(tmp_path, browser):
+    operator = format_key(KEYS["operator"])
+    async with guarded_cluster(tmp_path, 1) as cluster, await browser.new_context() as context:
+        url, sent, errors = cluster.url("n1"), [], []
+        context.set_default_timeout(PATIENCE_MS)
+        context.on("request", lambda request: sent.append(f"{request.url.partition('#')[0]} {request.post_data}"))
+        context.on("weberror", lambda error: errors.append(error.error))
+        office = await context.new_page()
+        await office.goto(f"{url}/admin#group")
+        await use_key(office, operator)
+        report = office.locator(".roster-report")
+
+        async def import_with(deposits, words):
+            await office.fill("[name=deposits]", deposits)
+            await office.get_by_role("button", name="Import").click()
+            await expect(report).to_contain_text(words)
+            return await office.locator(".cards code").all_text_contents()
+
+        await office.set_input_files("[name=roster]", {"name": "people.csv", "mimeType": "text/csv", "buffer": ROSTER})
+        assert await import_with("5EUR", "the assets are COIN, USD") == []
+        links = await import_with("1000 USD", "Imported: 2 keys and 2 deposits")
+        assert await import_with("1000USD", "Imported: 0 keys and 0 deposits") == links
+        await expect(office.locator(".cards h3")).to_have_text(["José Müller", "<img src=x>"])
+
+        account, key = (field.partition("=")[2] for field in links[0].partition("#")[2].split("&"))
+        async with RaftbookClient(url, api_key=operator) as client:
+            found = keys_of([account], KEYS["operator"], await client.keys())[account]
+        assert format_key(found.key) == key, "the command line prints the same card"
+
+        phone = await context.new_page()
+        await phone.goto(links[0])
+        await phone.locator("#connection[data-phase=live]").wait_for()
+        await expect(phone.locator("#account")).to_have_value(account)
+        assert "key" not in phone.url
+        assert await phone.evaluate("localStorage.getItem('raftbook.key')") is None
+        await phone.get_by_role("button", name="Remember").click()
+        await phone.close()
+
+        later = await context.new_page()
+        await later.goto(f"{url}/ranking")
+        await expect(later.locator("#problem")).to_contain_text("the ranking is off")
+        await later.click("#open-key")
+        await expect(later.locator("#key-now")).to_contain_text("remembered on this device")
+        await use_key(later, operator)
+        await expect(later.locator("tr", has_text=account)).to_contain_text("2,000.50")
+        assert await later.evaluate("localStorage.getItem('raftbook.key')") is None
+
+        assert not any(secret[-43:] in request for request in sent for secret in (key, operator))
+        assert errors == []
