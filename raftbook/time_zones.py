@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Sequence
 from datetime import datetime
 from difflib import get_close_matches
 from functools import cache, lru_cache
@@ -12,7 +13,7 @@ from zoneinfo import ZoneInfo, available_timezones
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import Command, SetSchedule
 from raftbook.vocabulary.fields import LAST_OFFSET_FROM_S, OFFSETS, Offset
-from raftbook.vocabulary.types import DAY_NS, DAY_S
+from raftbook.vocabulary.types import DAY_NS, DAY_S, SECOND_NS
 
 _DAYS_AHEAD: Final = 3_654
 """Ten years."""
@@ -23,7 +24,7 @@ def with_offsets(command: Command, now_ns: int) -> Command:
 
     Raises InvalidCommandError if the zone is unknown.
     """
-    if not isinstance(command, SetSchedule) or command.time_zone in (None, "UTC") or command.offsets is not None:
+    if not isinstance(command, SetSchedule) or command.time_zone in (None, "UTC"):
         return command
     name = str(command.time_zone)
     if name not in _zones():
@@ -32,7 +33,34 @@ def with_offsets(command: Command, now_ns: int) -> Command:
         raise InvalidCommandError(
             f'time_zone: unknown zone {name!r}; expected an IANA name, such as "Europe/Berlin"{hint}', "time_zone"
         )
-    return command._replace(offsets=_offsets(name, now_ns // DAY_NS))
+    return command._replace(offsets=command.offsets or _offsets(name, now_ns // DAY_NS))
+
+
+def offset_at(offsets: Sequence[Offset], second: int) -> int:
+    """How many seconds local time is ahead of UTC at this second since the epoch."""
+    begun = [offset for offset in offsets if offset.from_s <= second] or offsets[:1]
+    return begun[-1].offset_s if begun else 0
+
+
+def has_other_offsets(command: SetSchedule, now_ns: int) -> bool:
+    """Whether its offsets differ from those of its zone at some time in the next year."""
+    name, given, now_s = command.time_zone, command.offsets or (), now_ns // SECOND_NS
+    if name is None or not given:
+        return False
+    own = () if name == "UTC" else _offsets(name, now_ns // DAY_NS)
+    changes = [offset.from_s for offset in (*given, *own) if now_s < offset.from_s < now_s + 366 * DAY_S]
+    return any(offset_at(given, second) != offset_at(own, second) for second in (now_s, *changes))
+
+
+def warning_of_days(command: SetSchedule) -> str | None:
+    """Days and holidays say when the phases apply. Without phases, they close nothing."""
+    given = [name for name in ("days", "holidays") if getattr(command, name) is not None]
+    if not given or command.phases is not None:
+        return None
+    return (
+        f"{' and '.join(given)} have no effect without phases; to trade for whole days, add a phase at 00:00 with the "
+        "status trading"
+    )
 
 
 @cache
@@ -45,17 +73,17 @@ def _offsets(name: str, today: int) -> tuple[Offset, ...]:
     """From yesterday on. It looks once a week, since no offset lasts for a shorter time."""
     zone = ZoneInfo(name)
 
-    def offset_at(second: int) -> int:
+    def of_zone(second: int) -> int:
         offset = datetime.fromtimestamp(second, zone).utcoffset()
         assert offset is not None
         return int(offset.total_seconds())
 
     first = min(max(0, today - 1) * DAY_S, LAST_OFFSET_FROM_S)
-    found = [Offset(first, offset_at(first))]
+    found = [Offset(first, of_zone(first))]
     week_s = 7 * DAY_S
     for week in range(first, min(first + _DAYS_AHEAD * DAY_S, LAST_OFFSET_FROM_S - week_s), week_s):
-        if offset_at(week + week_s) != found[-1].offset_s:
+        if of_zone(week + week_s) != found[-1].offset_s:
             seconds = range(week, week + week_s + 1)
-            change = seconds[bisect_left(seconds, True, key=lambda second: offset_at(second) != found[-1].offset_s)]
-            found.append(Offset(change, offset_at(change)))
+            change = seconds[bisect_left(seconds, True, key=lambda second: of_zone(second) != found[-1].offset_s)]
+            found.append(Offset(change, of_zone(change)))
     return tuple(found[: OFFSETS.most])

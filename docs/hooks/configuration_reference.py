@@ -22,6 +22,7 @@ from msgspec import NODEFAULT, Meta, Struct
 from raftbook.config import cluster as config
 from raftbook.config.cluster import Config
 from raftbook.json_format.forms import HAVE_DEFAULTS
+from raftbook.vocabulary.commands import SetSchedule
 from raftbook.vocabulary.fields import Amount, Word, expected, fields_of
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -52,10 +53,14 @@ def keys_of(kind: type) -> list[str]:
     """The keys of such a table."""
     if issubclass(kind, Struct):
         return list(kind.__struct_fields__)
-    return [field.name for field in fields_of(kind) if field.name not in _NOT_IN_FILES]
+    return [_key(kind, field.name) for field in fields_of(kind) if field.name not in _NOT_IN_FILES]
 
 
-_NOT_IN_FILES: Final = ("not_after", "reference")
+_NOT_IN_FILES: Final = ("not_after", "reference", "offsets")
+
+
+def _key(command: type, field: str) -> str:
+    return "symbols" if (command, field) == (SetSchedule, "symbol") else field
 
 
 def _section_of_commands(header: str, command: type) -> str:
@@ -69,7 +74,9 @@ def _section_of_commands(header: str, command: type) -> str:
             described = f"{field.kind.description} " if isinstance(field.kind, Amount) else ""
             described = described or (f"{field.added.description} " if field.added else "")
             words = f"one of {expected(field.kind)}" if isinstance(field.kind, Word) else expected(field.kind)
-            lines.append(f"| `{field.name}` | {default} | {described}{words[0].upper()}{words[1:]}. |")
+            key = _key(command, field.name)
+            words = "a list of symbols of `[[instruments]]`" if key == "symbols" else words
+            lines.append(f"| `{key}` | {default} | {described}{words[0].upper()}{words[1:]}. |")
     return "\n".join([*lines, ""])
 
 

@@ -41,12 +41,16 @@ from raftbook.security.tls import client_context
 from raftbook.vocabulary.commands import AddInstrument
 
 if TYPE_CHECKING:
+    from datetime import date
+
     import httpx
 
     from raftbook.client.documents import (
         Account,
+        AccountSummary,
         ApiKey,
         Asset,
+        AssetTotals,
         Balance,
         Book,
         Candle,
@@ -61,10 +65,13 @@ if TYPE_CHECKING:
         Node,
         Order,
         OrderBook,
+        Payout,
+        Position,
         Ranking,
         ReadOptions,
         Report,
         Tickers,
+        Timetable,
         Trade,
     )
 
@@ -72,6 +79,7 @@ READ_WAIT_S: Final = 5.0
 """How long a node waits until it has applied the log up to the index that a read asks for."""
 ORDERS_PER_PAGE: Final = 10_000
 HISTORY_PER_PAGE: Final = 5_000
+HOLDINGS_PER_PAGE: Final = 5_000
 
 
 class RaftbookClient:
@@ -250,8 +258,8 @@ class RaftbookClient:
 
         One node takes all of them and executes them in order. If it fails, or does not execute them in time, the client
         submits them to the next node, for up to `wait_s` in total. It repeats only commands that are safe to repeat:
-        `new`, `new_list`, `cancel`, `add_instrument`, `add_asset` and transfers. A command is valid for 5 seconds
-        unless it has a `valid_for_s` or a `not_after`. If a node is busy, the client tries again for up to
+        `new`, `new_list`, `cancel`, `add_instrument`, `add_asset`, `settle` and transfers. A command is valid for 5
+        seconds unless it has a `valid_for_s` or a `not_after`. If a node is busy, the client tries again for up to
         `timeout_s`.
 
         Raises:
@@ -358,8 +366,7 @@ class RaftbookClient:
     ) -> Report:
         """Changes the given fields of one order. Name the order as for `cancel`."""
         name = _order_name(account, client_order_id, order_id)
-        changed = {field: value for field, value in changes.items() if value is not None}
-        return await self.submit({"op": "replace", **name, **given(symbol=symbol), **changed})
+        return await self.submit({"op": "replace", **name, **given(symbol=symbol), **_named(**changes)})
 
     async def add_instrument(self, instrument: CommandLike) -> Report:
         """Adds an instrument, such as `{"symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0}`."""
@@ -373,12 +380,70 @@ class RaftbookClient:
         )
 
     async def set_status(self, symbol: str, status: str) -> Report:
-        """Sets the trading status of an instrument: "trading", "auction", "halted" or "closed"."""
+        """Sets the trading status of an instrument: "trading", "auction", "halted", "closed", or for good "ended"."""
         return await self.submit({"op": "set_status", **texts(symbol=symbol, status=status)})
 
     async def uncross(self, symbol: str, status: str = "trading") -> Report:
-        """Ends an instrument's auction and executes its trades. The new status is "trading" or "closed"."""
+        """Ends an instrument's auction and executes its trades. The new status is "trading", "closed" or "auction"."""
         return await self.submit({"op": "uncross", **texts(symbol=symbol, status=status)})
+
+    async def set_schedule(
+        self,
+        symbol: str,
+        *,
+        time_zone: str | None = None,
+        days: Sequence[str] | None = None,
+        holidays: Sequence[str | date] | None = None,
+        phases: Sequence[Mapping[str, object]] | None = None,
+        volatility_auction_s: int | None = None,
+        end_time: TimeLike | None = None,
+    ) -> Report:
+        """Replaces the whole schedule of an instrument. With the symbol alone, it removes the schedule.
+
+        A phase is a mapping such as `{"at": "09:00", "status": "trading"}`. The phases apply on the `days`, "mon" to
+        "sun", that are no `holidays`. At `end_time`, the instrument ends for good. That needs a time of day and a zone.
+        """
+        fields = _named(
+            time_zone=time_zone,
+            days=days,
+            holidays=holidays,
+            phases=phases,
+            volatility_auction_s=volatility_auction_s,
+            end_time=end_time,
+        )
+        return await self.submit({"op": "set_schedule", **texts(symbol=symbol), **fields})
+
+    async def settle(self, symbol: str, price: NumberLike) -> Report:
+        """Settles a contract that has stopped trading, and so pays its holders. This cannot be undone."""
+        return await self.submit({"op": "settle", **texts(symbol=symbol), "price": price})
+
+    async def set_limits(
+        self,
+        symbol: str,
+        *,
+        min_quantity: NumberLike | None = None,
+        max_quantity: NumberLike | None = None,
+        min_notional: NumberLike | None = None,
+        max_notional: NumberLike | None = None,
+        price_band: NumberLike | None = None,
+        market_protection: NumberLike | None = None,
+        max_open_orders: int | None = None,
+    ) -> Report:
+        """Changes the given limits of an instrument. 0 removes a limit. Open orders stay."""
+        limits = _named(
+            min_quantity=min_quantity,
+            max_quantity=max_quantity,
+            min_notional=min_notional,
+            max_notional=max_notional,
+            price_band=price_band,
+            market_protection=market_protection,
+            max_open_orders=max_open_orders,
+        )
+        return await self.submit({"op": "set_limits", **texts(symbol=symbol), **limits})
+
+    async def clear_book(self, symbol: str) -> Report:
+        """Cancels all orders of an instrument, of all accounts. Its status stays."""
+        return await self.submit({"op": "clear_book", **texts(symbol=symbol)})
 
     async def add_asset(self, asset: str, decimals: int) -> Report:
         """Adds an asset, which accounts can then have. Until it is in use, add it again to correct its `decimals`."""
@@ -626,9 +691,43 @@ class RaftbookClient:
             if cursor is None:
                 return
 
-    async def instruments(self, **read: Unpack[ReadOptions]) -> Table[Instrument]:
-        """Returns all instruments with their trading status."""
-        return documents_of(await self._read("/v1/instruments", read))
+    async def instruments(self, *, include_ended: bool = False, **read: Unpack[ReadOptions]) -> Table[Instrument]:
+        """Returns the instruments with their status. Ended ones without positions need `include_ended`."""
+        return documents_of(await self._read("/v1/instruments", read, all="true" if include_ended else None))
+
+    async def schedule(self, symbol: str, **read: Unpack[ReadOptions]) -> Timetable:
+        """Returns the schedule of an instrument, with its steps in the next seven days."""
+        path = f"/v1/instruments/{quoted(symbol=symbol)}/schedule"
+        return cast("Timetable", document_of(await self._read(path, read)))
+
+    async def payout(self, symbol: str, price: NumberLike, **read: Unpack[ReadOptions]) -> Payout:
+        """Returns what longs and shorts would get if a contract were settled at this price. It changes nothing."""
+        path = f"/v1/instruments/{quoted(symbol=symbol)}/payout"
+        return cast("Payout", document_of(await self._read(path, read, price=str(plain(price)))))
+
+    async def positions(
+        self, *, account: str | None = None, symbol: str | None = None, **read: Unpack[ReadOptions]
+    ) -> Table[Position]:
+        """Returns positions in contracts, sorted by account and symbol. Very many may be of different log indexes."""
+        return await self._all_pages("/v1/positions", read, account=account, symbol=symbol)
+
+    async def accounts(self, **read: Unpack[ReadOptions]) -> Table[AccountSummary]:
+        """Returns all accounts that the exchange knows, with their balances and positions. Requires an admin key."""
+        return await self._all_pages("/v1/accounts", read)
+
+    async def money(self, **read: Unpack[ReadOptions]) -> Table[AssetTotals]:
+        """Returns for each asset what has come in, and where it is. Requires an admin key."""
+        return documents_of(await self._read("/v1/money", read))
+
+    async def _all_pages(self, path: str, read: ReadOptions, **parameters: str | None) -> Table[Any]:
+        rows: Table[Any] = Table()
+        cursor = None
+        while True:
+            answer = await self._read(path, read, **parameters, limit=str(HOLDINGS_PER_PAGE), cursor=cursor)
+            rows += documents_of(answer)
+            cursor = answer.headers.get("Raftbook-Next-Cursor")
+            if cursor is None:
+                return rows
 
     async def account(self, account: str, **read: Unpack[ReadOptions]) -> Account:
         """Returns what an account may do, and which fees it pays."""
@@ -808,6 +907,10 @@ class RaftbookClient:
 
 def _text(number: int | None) -> str | None:
     return None if number is None else str(plain(number))
+
+
+def _named(**fields: object) -> dict[str, object]:
+    return {name: value for name, value in fields.items() if value is not None}
 
 
 def _every(interval_ms: int | None) -> dict[str, int]:

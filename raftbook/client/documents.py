@@ -515,6 +515,75 @@ class Balance(TypedDict):
     free: str
 
 
+class Step(TypedDict):
+    """At `time`, the schedule changes the status of the instrument or uncrosses it. Then it has this `status`.
+
+    `local_time` is the same time in the zone of the schedule, in ISO 8601.
+    """
+
+    time: int
+    local_time: str
+    status: TradingStatusName
+
+
+class Timetable(TypedDict):
+    """The `schedule` of an instrument, if it has one, and its steps in the seven days after `timestamp`.
+
+    `phase` is the status that its phases give this moment. Set that status to end a halt.
+    """
+
+    symbol: str
+    status: TradingStatusName
+    timestamp: int
+    schedule: NotRequired[Schedule]
+    phase: NotRequired[TradingStatusName]
+    steps: list[Step]
+
+
+class Payout(TypedDict):
+    """What a settlement at `price` pays in the `asset`: for each unit of quantity, and to all longs and all shorts.
+
+    `position_count` counts the accounts that are still to be paid. `open_interest` is the sum of their long positions.
+    """
+
+    symbol: str
+    price: str
+    asset: str
+    position_count: int
+    open_interest: str
+    long_per_unit: str
+    short_per_unit: str
+    long_amount: str
+    short_amount: str
+
+
+class AccountSummary(TypedDict):
+    """An account with all that it has. `key_ids` are the valid keys that name it. Its credit is in its `balances`."""
+
+    account: str
+    status: Literal["active", "blocked"]
+    cancel_at: NotRequired[int]
+    open_orders: int
+    balances: list[Balance]
+    key_ids: list[str]
+    positions: list[Position]
+
+
+class AssetTotals(TypedDict):
+    """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
+
+    `fee_balances` is the part of the balances that the fee accounts have. It equals the fees earned only if these
+    accounts neither trade nor transfer. Their ledgers have each fee.
+    """
+
+    asset: str
+    net_deposits: str
+    balances: str
+    collateral: str
+    credit_limits: str
+    fee_balances: str
+
+
 class ClusterNode(TypedDict):
     """One node as the answering node sees it. Figures are None if the answering node has not heard from it.
 

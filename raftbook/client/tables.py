@@ -15,9 +15,9 @@ MOST_SHOWN: Final = 50
 """Rows of a table in a notebook."""
 TIMES: Final = (
     *("timestamp", "expire_time", "accepted_at", "ended_at", "created_at", "revoked_at", "cancel_at", "start"),
-    *("trailing_since", "forget_at"),
+    *("trailing_since", "forget_at", "volatility_auction_since"),
 )
-_TEXTS: Final = re.compile(r"(.*_)?(account|symbol|asset|reference|id|name|key|label|sender|target|node)")
+_TEXTS: Final = re.compile(r"(.*_)?(account|symbol|asset|reference|id|name|key|label|sender|target|node|title)")
 """Fields that may look like numbers."""
 _DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import time
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
@@ -20,7 +21,18 @@ from raftbook.config.toml_tables import shortened
 from raftbook.errors import ConfigError
 from raftbook.replication.network.messages import CLUSTER_ID_PATTERN
 from raftbook.security.tls import TlsFiles
-from raftbook.vocabulary.commands import AddAsset, AddInstrument, AddNode, Command, CreateKey, Deposit
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.commands import (
+    AddAsset,
+    AddInstrument,
+    AddNode,
+    Command,
+    CreateKey,
+    Deposit,
+    SetSchedule,
+    SetStatus,
+)
+from raftbook.vocabulary.types import TradingStatus
 
 ORIGIN_PATTERN: Final = (
     r"^(?!http://[^/]*:80\Z|https://[^/]*:443\Z)https?://([a-z0-9.-]+|\[[0-9a-f:.]+\])(:[0-9]{1,5})?\Z"
@@ -316,7 +328,14 @@ class Config(Struct, frozen=True, kw_only=True):
     """The instruments of a new cluster. To add one later, use `raftbook instrument add`.
 
     The keys from `min_quantity` on are optional rules. [Order semantics](../order-semantics.md) explains them. With
-    `base_asset` (what is traded) and `quote_asset` (what is paid), orders are backed by [money](../money.md).
+    `base_asset` (what is traded) and `quote_asset` (what is paid), orders are backed by [money](../money.md). With
+    `floor_price`, `cap_price` and `quote_asset`, it is a [contract](../contracts.md).
+    """
+    schedules: tuple[SetSchedule, ...] = ()
+    """The [schedules](../schedules.md) of a new cluster. To change one later, use `raftbook instrument schedule`.
+
+    Holidays, `at` and `end_time` can be dates, times and date-times of TOML. `end_time` needs its offset. If it has
+    passed when the cluster is founded, the instruments end at once.
     """
     deposits: tuple[Deposit, ...] = ()
     """What accounts have when the cluster is new. To deposit more later, use `raftbook deposit`."""
@@ -350,7 +369,17 @@ class Config(Struct, frozen=True, kw_only=True):
     @property
     def founding_commands(self) -> tuple[Command, ...]:
         """What the log of a new cluster begins with, after its nodes."""
-        return (*self.assets, *self.instruments, *self.deposits, *self.keys)
+        return self.founding_commands_at(time.time_ns())
+
+    def founding_commands_at(self, now_ns: int) -> tuple[Command, ...]:
+        """A schedule whose end has passed would be refused, and its instrument would trade for ever. So that ends."""
+        schedules = [
+            with_offsets(one, now_ns)
+            if one.end_time is None or one.end_time > now_ns
+            else SetStatus(one.symbol, TradingStatus.ENDED)
+            for one in self.schedules
+        ]
+        return (*self.assets, *self.instruments, *schedules, *self.deposits, *self.keys)
 
     @property
     def key_requests_per_s(self) -> int:

@@ -25,16 +25,19 @@ from msgspec import Struct
 
 from raftbook.config.checks import PATH_KEYS, check_founding, check_limits, check_nodes, check_raft, check_security
 from raftbook.config.cluster import Config, NodeConfig, SecurityConfig
+from raftbook.config.schedules import schedules_of
 from raftbook.config.toml_tables import Document, Table, format_value, nearest, parse_document, variable_name
 from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.json_format import command_from_fields, command_to_json
-from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.commands import Command, SetSchedule
 
 MAX_FILE_BYTES: Final = 1 << 20
 
 _SHIPPED_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]*", re.ASCII)
-FOUNDING: Final = {"assets": "add_asset", "instruments": "add_instrument", "deposits": "deposit", "keys": "create_key"}
+_OPS: Final = {"assets": "add_asset", "instruments": "add_instrument", "deposits": "deposit", "keys": "create_key"}
 """Lists of tables that become commands: the `op` of each in JSON, which has the same fields."""
+FOUNDING: Final = ("assets", "instruments", "schedules", "deposits", "keys")
+"""The lists of tables that only a new cluster uses."""
 
 _LISTS: Final = ("nodes", *FOUNDING)
 """Tables that occur several times."""
@@ -53,13 +56,13 @@ def read_named(path_or_name: str | Path, shipped: Mapping[str, Traversable], *, 
     """The text of that file, or of the shipped one of that name; and the folder to which its paths are relative."""
     file = str(path_or_name)
     if Path(path_or_name).is_file() or not _SHIPPED_NAME.fullmatch(file):
-        return _read(Path(path_or_name), file), Path(path_or_name).parent
+        return read_text(Path(path_or_name), file), Path(path_or_name).parent
     if file not in shipped:
         raise ConfigError(
             f"there is no {kind} {file!r}; give the path of a TOML file or the name of a built-in one "
             f"({', '.join(shipped)})"
         )
-    return _read(shipped[file], file), Path()
+    return read_text(shipped[file], file), Path()
 
 
 def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Path = Path()) -> Config:
@@ -71,7 +74,7 @@ def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Pa
     _check_variables(environ)
     single: dict[str, tuple[Any, Table]] = {name: document.table(name, kind) for name, kind in _SINGLE.items()}
     nodes = document.list_of_tables("nodes", NodeConfig)
-    founding = {name: list(_founding_commands(document, name)) for name in FOUNDING}
+    founding = {name: list(_founding_commands(document, name)) for name in _OPS}
     security, security_table = single["security"]
     check_limits(*single["limits"])
     check_raft(*single["raft"])
@@ -82,6 +85,7 @@ def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Pa
     values["nodes"] = tuple(node for node, _ in nodes)
     values["security"] = with_paths_in(folder, security, security_table)
     values |= {name: tuple(command for command, _ in rows) for name, rows in founding.items()}
+    values["schedules"] = schedules_of(document.rows("schedules"), [one.symbol for one in values["instruments"]])
     return Config(**values)
 
 
@@ -94,7 +98,7 @@ def _founding_commands(document: Document, name: str) -> Iterator[tuple[Command,
         elif name == "deposits":
             fields.setdefault("reference", f"configuration-{number}")
         try:
-            yield command_from_fields(FOUNDING[name], fields), table
+            yield command_from_fields(_OPS[name], fields), table
         except InvalidCommandError as error:
             raise ConfigError(f"{table.file}: {table.header} {error}") from error
 
@@ -115,7 +119,8 @@ def _given(table: Struct | Command) -> dict[str, object]:
     if isinstance(table, Struct):
         values = msgspec.structs.asdict(table)
         return {key.name: values[key.name] for key in msgspec.structs.fields(table) if values[key.name] != key.default}
-    return {key: value for key, value in command_to_json(table).items() if key != "op"}
+    fields = {key: value for key, value in command_to_json(table).items() if key != "op"}
+    return {"symbols": [fields.pop("symbol")], **fields} if isinstance(table, SetSchedule) else fields
 
 
 def with_paths_in(folder: Path, security: SecurityConfig, table: Table) -> SecurityConfig:
@@ -126,7 +131,7 @@ def with_paths_in(folder: Path, security: SecurityConfig, table: Table) -> Secur
     )
 
 
-def _read(source: Path | Traversable, file: str) -> str:
+def read_text(source: Path | Traversable, file: str) -> str:
     try:
         with source.open("rb") as stream:
             raw = stream.read(MAX_FILE_BYTES + 1)

@@ -89,7 +89,9 @@ def shortened(value: object) -> str:
 
 
 def format_value(value: object) -> str:
-    """A string, number, boolean, or list of such as TOML."""
+    """A string, number, boolean, or a list or table of such, as TOML."""
+    if isinstance(value, dict):
+        return f"{{{', '.join(f'{key} = {format_value(item)}' for key, item in value.items())}}}"
     if isinstance(value, list | tuple):
         return f"[{', '.join(format_value(item) for item in value)}]"
     if isinstance(value, str):

@@ -22,7 +22,7 @@ from raftbook.desk.request import Answer, Request, refused
 from raftbook.desk.service import Service
 from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError, StorageFullError
 from raftbook.server.formats.problems import draining_problem
-from raftbook.vocabulary.commands import CancelAll, Command
+from raftbook.vocabulary.commands import CancelAll, ClearBook, Command
 from raftbook.vocabulary.events import OrderEvent
 from raftbook.vocabulary.execution import Report
 
@@ -33,6 +33,11 @@ DEFINITE_S: Final = 1.0
 
 _NEVER: Final = float("inf")
 _CancelAll: Final = CancelAll
+_ClearBook: Final = ClearBook
+
+
+def _is_mass_cancel(command: object) -> bool:
+    return type(command) is _CancelAll or type(command) is _ClearBook
 
 
 def check_not_draining(service: Service) -> None:
@@ -43,10 +48,10 @@ def check_not_draining(service: Service) -> None:
 async def _prepare(
     service: Service, caller: Caller, commands: Sequence[Submission], wait_s: float, when_joined: Callable[[], None]
 ) -> tuple[float, dict[int, tuple[OrderEvent, ...]]]:
-    """Waits until the node has joined, and cancels most orders of each `cancel_all` at the start of `commands`.
+    """Waits until the node has joined, and cancels most orders of each mass cancel at the start of `commands`.
 
     Returns the time of the loop until which to wait for reports, and the canceled orders by the place of their command.
-    A `cancel_all` after another command must wait for it, since that may trade with the orders, or change them.
+    A mass cancel after another command must wait for it, since that may trade with the orders, or change them.
     """
     clock = asyncio.get_running_loop().time
     until = clock() + wait_s
@@ -55,13 +60,14 @@ async def _prepare(
     caller.check_current()
     when_joined()
     canceled = {}
-    accounts = set()
+    prepared = set()
     for place, command in enumerate(commands):
-        if not isinstance(command, CancelAll):
+        if not isinstance(command, CancelAll) and not isinstance(command, ClearBook):
             break
-        if command.account not in accounts and (events := await cancel_before(service, command, wait_s)):
+        whose = command.account if isinstance(command, CancelAll) else f"book {command.symbol}"
+        if whose not in prepared and (events := await cancel_before(service, command, wait_s)):
             canceled[place] = events
-        accounts.add(command.account)
+        prepared.add(whose)
     if canceled:
         caller.check_current()
         until = max(until, clock() + DEFINITE_S)
@@ -168,7 +174,7 @@ class OrderEntry:
         ready_count = 0
         if self._service.has_joined:
             for request in self._arrived:
-                if type(request.command) is _CancelAll:
+                if _is_mass_cancel(request.command):
                     break
                 ready_count += 1
         ready, self._arrived = self._arrived[:ready_count], self._arrived[ready_count:]
@@ -320,7 +326,7 @@ class RequestEntry:
             caller.check_command(command)
             caller.count_orders(command)
         caller.has_submitted = True
-        if len(commands) != 1 or type(commands[0]) is _CancelAll or not self._service.has_joined:
+        if len(commands) != 1 or _is_mass_cancel(commands[0]) or not self._service.has_joined:
             self._shared.hand_over()  # Earlier requests go first.
             return await _submit_together(self._service, caller, commands, wait_s, when_joined)
         when_joined()

@@ -32,7 +32,8 @@ from raftbook.feed import Channel, MarketChannel
 from raftbook.json_format import Admit, Conditions, admitted, command_from_fields
 from raftbook.json_format.decimals import Decimals, ExchangeDecimals
 from raftbook.security.hmac_secrets import read_master
-from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionRequest, SessionStep
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionRequest, SessionStep, SetSchedule
 from raftbook.vocabulary.events import OrderEvent, SessionRejection
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import NEWEST_LEVEL, Reason, Role, SessionAction
@@ -109,6 +110,13 @@ class NodeDesk(Desk):
         """Nothing is looked up unless a command cannot be read."""
         return ExchangeDecimals(self._service.state.exchange, caller.is_for)
 
+    def completed(self, caller: Caller, command: Command) -> Command:
+        """A schedule gets the offsets of its time zone. Raises InvalidCommandError, or a 403 problem."""
+        if type(command) is not SetSchedule:
+            return command
+        caller.check_command(command)  # Looking for a zone takes milliseconds.
+        return with_offsets(command, self._service.log_time_now)
+
     # The commands of one request.
 
     def sort_out(
@@ -130,10 +138,9 @@ class NodeDesk(Desk):
                 caller.check_command(element)
                 if not is_newest:
                     self._service.check_level(element)
+                allowed.append(self.completed(caller, element))
             except RaftbookError as error:
                 errors[place] = error.with_traceback(None)  # It refers to this frame, which would be a cycle.
-            else:
-                allowed.append(element)
         return allowed, errors
 
     def submit(
@@ -186,9 +193,10 @@ class NodeVisit(Visit):
 
     def command_of(self, op: str, fields: Mapping[str, object]) -> Command:
         admit, decimals = self._desk.admission(self.caller), self._desk.decimals(self.caller)
-        return command_from_fields(
+        command = command_from_fields(
             op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
         )
+        return self._desk.completed(self.caller, command)
 
     def writer(self) -> ReportWriter:
         return self._desk.writer(self.caller)

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple, cast
 
 from raftbook.engine.exchange import Exchange
-from raftbook.json_format import decimal_text
+from raftbook.json_format.numbers import price_text
 from raftbook.vocabulary.commands import NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderEvent, OrderState, Rejection, Trade
 from raftbook.vocabulary.execution import Execution
@@ -124,7 +124,7 @@ def _of_exit(order: OrderState, entry_side: Side, entry_price: int, instrument: 
     what = "can trade without a profit" if order.stop_price is None else "is triggered"
     return (
         f"{_named(order, level, instrument)} is not {'above' if level.is_above else 'below'} the entry's price "
-        f"{_shown(entry_price, instrument)}, so the exit {what} as soon as the entry is filled; check the prices"
+        f"{price_text(entry_price, instrument)}, so the exit {what} as soon as the entry is filled; check the prices"
     )
 
 
@@ -134,7 +134,7 @@ def _of_trailing_exit(order: OrderState, percent: int, entry_price: int, instrum
     trigger_price = -(-entry_price * (HUNDRED_PERCENT + percent) // (HUNDRED_PERCENT * tick)) * tick
     if order.order_type != OrderType.STOP or order.price is None or order.price >= trigger_price:
         return None
-    highest, entry, trigger = (_shown(price, instrument) for price in (order.price, entry_price, trigger_price))
+    highest, entry, trigger = (price_text(price, instrument) for price in (order.price, entry_price, trigger_price))
     source = "the last trade before the list" if order.stop_price is None else "its stop price"
     return (
         f"the stop {order.client_order_id} pays at most {highest}, which follows from {source}, but after the entry at "
@@ -169,11 +169,7 @@ def _of_reached_stops(orders: Sequence[OrderState], execution: Execution, instru
 
 def _named(order: OrderState, level: _Level, instrument: Instrument) -> str:
     name = "price" if order.stop_price is None else "stop price"
-    return f"the {name} {_shown(level.price, instrument)} of {order.client_order_id}"
-
-
-def _shown(price: int, instrument: Instrument) -> str:
-    return decimal_text(price, instrument.price_decimals)
+    return f"the {name} {price_text(level.price, instrument)} of {order.client_order_id}"
 
 
 # --- Refusals --------------------------------------------------------------------------------------------------------
@@ -181,17 +177,23 @@ def _shown(price: int, instrument: Instrument) -> str:
 
 def _of_refusal(exchange: Exchange, refusal: Rejection) -> Sequence[str]:
     command = refusal.command
+    named = refusal.order or command
+    instrument = exchange.instruments.get(getattr(named, "symbol", None) or "")
+    is_contract = instrument is not None and instrument.is_contract
     if refusal.reason == Reason.INVALID_ORDER and isinstance(command, NewOrder):
-        return [f"the order {fault}" for fault in _faults_of(command)]
+        return [f"the order {fault}" for fault in _faults_of(command, is_contract=is_contract)]
     if refusal.reason == Reason.INVALID_ORDER and isinstance(command, NewList):
-        return [f"order {at} {fault}" for at, order in enumerate(command.orders, 1) for fault in _faults_of(order)]
-    if refusal.reason == Reason.INSUFFICIENT_FUNDS and isinstance(command, ReplaceOrder):
+        orders = enumerate(command.orders, 1)
+        return [f"order {at} {fault}" for at, order in orders for fault in _faults_of(order, is_contract=is_contract)]
+    if refusal.reason == Reason.INSUFFICIENT_FUNDS and isinstance(command, ReplaceOrder) and not is_contract:
         return [*_of_lowered_entry(exchange, command, refusal.order)]
     return []
 
 
-def _faults_of(order: NewOrder) -> Iterator[str]:
-    if order.side == Side.SELL and order.spend is not None:
+def _faults_of(order: NewOrder, *, is_contract: bool) -> Iterator[str]:
+    if is_contract and (order.spend, order.proceeds) != (None, None):
+        yield "is for an amount, which a contract does not take; give a quantity"
+    elif order.side == Side.SELL and order.spend is not None:
         yield "sells, and spend is for a buy; to sell for an amount, use proceeds"
     elif order.side == Side.BUY and order.proceeds is not None:
         yield "buys, and proceeds is for a sell; to buy for an amount, use spend"

@@ -19,6 +19,7 @@ from raftbook.desk.reads import Reads
 from raftbook.engine.exchange import Exchange
 from raftbook.json_format.asset_units import warning_of_asset, warning_of_fees
 from raftbook.near_names import MOST_COMPARED, nearest
+from raftbook.time_zones import has_other_offsets, warning_of_days
 from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
@@ -30,6 +31,7 @@ from raftbook.vocabulary.commands import (
     SetAccountStatus,
     SetCredit,
     SetFees,
+    SetSchedule,
     Transfer,
 )
 from raftbook.vocabulary.events import Rejection
@@ -42,7 +44,7 @@ MOST_SUGGESTIONS: Final = 3
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
 _FUNDING: Final = (Deposit, SetCredit, Transfer)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, CancelAfter, CancelAll, SetFees)
-_WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument))
+_WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 
 
@@ -166,6 +168,10 @@ class ReportWarnings:
             warnings.append(warning_of_asset(command.asset, command.decimals))
         if isinstance(command, AddInstrument):
             warnings.append(self._instruments.warning(command.symbol))
+        if isinstance(command, SetSchedule):
+            warnings.append(warning_of_days(command))
+            if has_other_offsets(command, self._reads.log_time_now):
+                warnings.append(f"the offsets are not those of {command.time_zone}; enter the schedule without them")
         if isinstance(command, _ABOUT_AN_ACCOUNT) and command.account is not None:
             warnings.append(accounts.warning(command.account))
         if isinstance(command, AddInstrument | SetFees):

@@ -527,12 +527,13 @@ class Exchange(State):
         calendar = self.books[symbol].calendar
         return None if calendar is None else calendar.schedule
 
-    def coming_steps(self, symbol: str) -> Iterator[tuple[int, TradingStatus]]:
+    def coming_steps(self, symbol: str, now: int = 0) -> Iterator[tuple[int, TradingStatus]]:
         """When the schedule will change the status or uncross, and the status afterwards, if no command comes.
 
-        Of batches, it has only the next one. It may go on for ever. No entry may be applied between two of them.
+        Of batches, it has only the next one after `now`, since log time stands still while an exchange is idle. It may
+        go on for ever. No entry may be applied between two of them.
         """
-        return coming_steps(self.books[symbol], self.journal.time)
+        return coming_steps(self.books[symbol], max(now, self.journal.time))
 
     def positions(self, account: str | None = None, symbol: str | None = None) -> list[PositionRecord]:
         """Those of accounts that have traded a contract, also of zero, sorted by account and symbol. O(instruments)."""

@@ -37,7 +37,8 @@ def warning_of_fees(
     if fee is None:
         return None
     quantity = max(instrument.lot_size, instrument.min_quantity or 0)
-    notional = max(instrument.tick_size * quantity, instrument.min_notional or 0)
+    # The fee of a contract is on the smaller stake, which min_notional does not limit.
+    notional = max(instrument.tick_size * quantity, 0 if instrument.is_contract else instrument.min_notional or 0)
     amounts = {quote: notional * 10**quote.decimals // 10 ** (instrument.price_decimals + instrument.quantity_decimals)}
     if instrument.fee_asset == FeeAsset.RECEIVED:
         amounts[base] = quantity * 10**base.decimals // 10**instrument.quantity_decimals
@@ -47,5 +48,5 @@ def warning_of_fees(
         return None
     return (
         f"the {'taker' if fee == taker_fee else 'maker'} fee of the smallest order in {instrument.symbol} rounds to "
-        f"zero: a trade of less than {' or '.join(sizes)} does not pay it"
+        f"zero: a {'stake' if instrument.is_contract else 'trade'} of less than {' or '.join(sizes)} does not pay it"
     )

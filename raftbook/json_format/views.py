@@ -5,8 +5,9 @@ A field that does not apply is left out, such as the price of a market order.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
@@ -60,25 +61,34 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus) -> Json:
     return _decode(record_text(instrument, {instrument.symbol: instrument})) | {"status": status.label}
 
 
-def listing_to_json(exchange: Exchange, symbol: str) -> Json:
-    """An instrument as it is now: with its schedule, its next step, and the figures of a contract."""
+def listing_to_json(exchange: Exchange, symbol: str, now: int = 0) -> Json:
+    """An instrument as it is now: with its schedule, its next step after `now`, and the figures of a contract."""
+    return listing_writer(exchange, symbol, now)()
+
+
+def listing_writer(exchange: Exchange, symbol: str, now: int) -> Callable[[], Json]:
+    """Reads the state at once, which is quick. The function returns the same as `listing_to_json`, at any time."""
     book = exchange.books[symbol]
     instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract
-    json = instrument_to_json(instrument, book.status)
+    json: Json = {}
+    if book.calendar is not None and (step := next(exchange.coming_steps(symbol, now), None)) is not None:
+        json["next_step"] = {"time": step[0], "status": step[1].label}
     if book.volatile_since != NONE:
         json["volatility_auction_since"] = book.volatile_since
-    if book.calendar is not None:
-        json["schedule"] = record_to_json(book.calendar.schedule)
-        step = next(exchange.coming_steps(symbol), None)
-        if step is not None:
-            json["next_step"] = {"time": step[0], "status": step[1].label}
     if settlement is not None and contract is not None:
         json["open_interest"] = decimal_text(contract.open_interest, instrument.quantity_decimals)
         json["collateral"] = decimal_text(contract.collateral, settlement.quote_decimals)
         json["position_count"] = len(contract.holders)
         if contract.settlement_price is not None:
             json["settlement_price"] = price_text(contract.settlement_price, instrument)
-    return json
+    return partial(_listing, instrument, book.status, exchange.schedule(symbol), json)
+
+
+def _listing(instrument: Instrument, status: TradingStatus, schedule: Schedule | None, figures: Json) -> Json:
+    json = instrument_to_json(instrument, status)
+    if schedule is not None:
+        json["schedule"] = record_to_json(schedule)
+    return json | figures
 
 
 def record_to_json(record: KeyRecord | AccountRecord | BalanceRecord | PositionRecord | Schedule) -> Json:

@@ -54,7 +54,7 @@ class MemoryExchange(SyncClient):
         self._service.history.close()
 
     def advance(self, seconds: float | timedelta) -> None:
-        """Moves the clock of the exchange forward. Orders expire at their times, and new candles begin.
+        """Moves the clock of the exchange forward. Orders expire, schedules take their steps, and new candles begin.
 
         The traders act meanwhile. The longer the time, the coarser their steps.
         """
@@ -115,8 +115,8 @@ def in_memory(
 ) -> MemoryExchange:
     """Returns a new exchange that needs no process, socket or file. It has the methods of `raftbook.connect()`.
 
-    `config` is the path of a configuration, or the name of a built-in one. Its assets, instruments and deposits are
-    there at once. The clock begins at `start`, and only `advance` moves it. The same calls give the same answers.
+    `config` is the path of a configuration, or the name of a built-in one. All that it lists is there at once.
+    The clock begins at `start`, and only `advance` moves it. The same calls give the same answers.
 
     With `traders`, the maker and the taker of the sandbox trade too. `seed` chooses the path of their prices.
 

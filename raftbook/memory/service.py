@@ -60,19 +60,23 @@ class MemoryService:
         self._publisher = Publisher(max(limits.reports_kept, limits.max_commands_per_request))
         self._feed_keeper = FeedKeeper(lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call())
         self._is_applying = False
-        self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), *config.founding_commands], CONFIGURATION_ORIGIN)
+        founding = config.founding_commands_at(start_ns)
+        self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), *founding], CONFIGURATION_ORIGIN)
         self.nodes = known_nodes(self.config, NODE.id, self.state.exchange.nodes)
 
     # The log.
 
     def execute(self, commands: Iterable[Command], origin: str) -> EntryResult:
-        """Without the checks of the desk."""
+        """Without the checks of the desk. When it returns, all holders of a settled contract are paid."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * 1e9)
         encoded = tuple([encode_command(command, not_after) for command in commands])
-        return self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
+        result = self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
+        while self.state.exchange.timetable.unpaid:
+            self._apply([])
+        return result
 
     def pass_time(self, until_ns: int) -> None:
-        """Each order expires at its own time, by an empty entry."""
+        """Each order expires at its own time, by an empty entry. So does each step of a schedule run."""
         while (due := self.state.exchange.next_expiry) is not None and due <= until_ns:
             self.log_time_now = max(self.log_time_now, due)
             self._apply([])

@@ -50,10 +50,15 @@ async def add_instruments(http: httpx.AsyncClient, symbols: Iterable[str] = ("AC
 
 
 @pytest.fixture
-async def market():
+def symbols():
+    return SYMBOLS
+
+
+@pytest.fixture
+async def market(symbols):
     services = {name: MemoryNode(make_config(f"{name}:1")) for name in SYMBOLS}
     links = {name: Link(NodeApp(service)) for name, service in services.items()}
-    shards = [Shard(name, (f"http://{name}:1",), symbols) for name, symbols in SYMBOLS.items()]
+    shards = [Shard(name, (f"http://{name}:1",), own) for name, own in symbols.items()]
     file = GatewayFile(ShardMap("test", shards), LimitsConfig(), SecurityConfig())
     app = ShardGateway(file, "127.0.0.1:8100", lambda shard: Upstream(shard, transport=links[shard.name]))
     gateway = httpx.ASGITransport(app)

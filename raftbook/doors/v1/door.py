@@ -34,6 +34,8 @@ from raftbook.doors.v1.http.order_reads import OrderReadHandlers
 from raftbook.doors.v1.page import page_routes
 from raftbook.doors.v1.shards.endpoints import ShardHandlers
 from raftbook.doors.v1.stream.session import Stream
+from raftbook.doors.v1.venue.holdings import HoldingHandlers
+from raftbook.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.security.signing import LOG_TIME_HEADER
 from raftbook.server.entrance import Door
@@ -55,7 +57,8 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
         *sources,
         lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
     )
-    readers = [kind(desk) for kind in (OrderReadHandlers, MarketHandlers, AccountHandlers, HistoryHandlers)]
+    kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
+    readers = [kind(desk) for kind in kinds]
     endpoints = [
         *command_routes(desk),
         *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),

@@ -7,16 +7,20 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_type_hints
 from msgspec import UNSET, Struct, UnsetType
 
 from raftbook.json_format.answers import (
+    Balance,
     Candle,
+    DecimalText,
     Digest,
     Level,
+    Position,
     Report,
+    Schedule,
     SignedDecimalText,
     StatusWord,
     struct_of,
 )
 from raftbook.node.status import NodeStatus, PeerStatus
-from raftbook.vocabulary.fields import Account, Count, Index, Symbol, Time, without_none
+from raftbook.vocabulary.fields import Account, Asset, Count, Index, Symbol, Time, without_none
 
 
 class IndexedDigest(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -202,6 +206,75 @@ class Tickers(Struct, kw_only=True, forbid_unknown_fields=True):
     orders_accepted: Index
     trades_executed: Index
     tickers: list[Ticker]
+
+
+class Step(Struct, kw_only=True, forbid_unknown_fields=True):
+    """At `time`, the schedule changes the status of the instrument or uncrosses it. Then it has this `status`.
+
+    `local_time` is the same time in the zone of the schedule, in ISO 8601.
+    """
+
+    time: Time
+    local_time: str
+    status: StatusWord
+
+
+class Timetable(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The `schedule` of an instrument, if it has one, and its steps in the seven days after `timestamp`.
+
+    `phase` is the status that its phases give this moment. Set that status to end a halt.
+    """
+
+    symbol: Symbol
+    status: StatusWord
+    timestamp: Time
+    schedule: Schedule | UnsetType = UNSET
+    phase: StatusWord | UnsetType = UNSET
+    steps: list[Step]
+
+
+class Payout(Struct, kw_only=True, forbid_unknown_fields=True):
+    """What a settlement at `price` pays in the `asset`: for each unit of quantity, and to all longs and all shorts.
+
+    `position_count` counts the accounts that are still to be paid. `open_interest` is the sum of their long positions.
+    """
+
+    symbol: Symbol
+    price: SignedDecimalText
+    asset: Asset
+    position_count: Index
+    open_interest: DecimalText
+    long_per_unit: DecimalText
+    short_per_unit: DecimalText
+    long_amount: DecimalText
+    short_amount: DecimalText
+
+
+class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):
+    """An account with all that it has. `key_ids` are the valid keys that name it. Its credit is in its `balances`."""
+
+    account: Account
+    status: Literal["active", "blocked"]
+    cancel_at: Time | UnsetType = UNSET
+    open_orders: Index
+    balances: list[Balance]
+    key_ids: list[str]
+    positions: list[Position]
+
+
+class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
+    """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
+
+    `fee_balances` is the part of the balances that the fee accounts have. It equals the fees earned only if these
+    accounts neither trade nor transfer. Their ledgers have each fee.
+    """
+
+    asset: Asset
+    net_deposits: SignedDecimalText
+    balances: SignedDecimalText
+    collateral: DecimalText
+    credit_limits: DecimalText
+    fee_balances: SignedDecimalText
 
 
 class Alive(Struct, kw_only=True, forbid_unknown_fields=True):

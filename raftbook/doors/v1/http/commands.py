@@ -145,7 +145,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "add_instrument",
         "Market",
-        "Adds an instrument. It cannot be removed.",
+        "Adds an instrument. With `floor_price`, `cap_price` and `quote_asset`, it is a contract.",
         ("POST", "/v1/instruments"),
         example={
             "symbol": "ACME",
@@ -158,8 +158,9 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "set_status",
         "Market",
-        """Halts, opens or closes an instrument, or starts an auction. Nothing else about an instrument
-        can change.""",
+        """Halts, opens or closes an instrument, or starts an auction.
+
+        The status `ended` cancels all its orders, and cannot be undone.""",
         ("PATCH", "/v1/instruments/{symbol}"),
         example={"status": "auction"},
     ),
@@ -179,6 +180,44 @@ COMMAND_ENDPOINTS: Final = (
         A fee that is missing becomes 0. With `account` and without fees, the account pays the usual fees again.""",
         ("POST", "/v1/instruments/{symbol}/fees"),
         example={"maker_fee": "0.05", "taker_fee": "0.1"},
+    ),
+    *_endpoints(
+        "set_limits",
+        "Market",
+        "Changes the limits of an instrument. A limit that is missing stays, and 0 removes one. Open orders stay.",
+        ("POST", "/v1/instruments/{symbol}/limits"),
+        example={"max_quantity": "1000", "price_band": "5"},
+    ),
+    *_endpoints(
+        "clear_book",
+        "Market",
+        """Cancels all orders of an instrument, of all accounts. Its status stays.
+
+        If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
+        The report has all of them, and the answer waits for it, whatever `wait` says.""",
+        ("DELETE", "/v1/instruments/{symbol}/orders", VALID_FOR),
+    ),
+    *_endpoints(
+        "set_schedule",
+        "Market",
+        """Replaces the whole schedule of an instrument. An empty object removes it.
+
+        Leave out `offsets`: the node adds those of the `time_zone` for the next ten years.""",
+        ("POST", "/v1/instruments/{symbol}/schedule"),
+        example={
+            "time_zone": "Europe/Berlin",
+            "days": ["mon", "tue", "wed", "thu", "fri"],
+            "phases": [{"at": "09:00", "status": "trading"}, {"at": "17:30", "status": "closed"}],
+        },
+    ),
+    *_endpoints(
+        "settle",
+        "Market",
+        """Settles a contract that has stopped trading. This cannot be undone.
+
+        Its holders are paid in this log entry and the next ones, 1,000 in each. Their events are not in the report.""",
+        ("POST", "/v1/instruments/{symbol}/settle"),
+        example={"price": "1"},
     ),
     *_endpoints(
         "add_asset",
@@ -304,7 +343,7 @@ def command_routes(desk: NodeDesk) -> list[EndpointRoute]:
 async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Answer | Response:
     """Answers 200 with the report if the command was accepted. For the rest, see `answer_to_unaccepted`."""
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
-    command = await read_command(request, query, op, desk)
+    command = desk.completed(caller, await read_command(request, query, op, desk))
     warnings = ReportWarnings(desk.reads, caller, [command])
     (report,) = await desk.submit(caller, [command], wait_s, warnings.look_at_receivers)
     log_index, writer = desk.reads.state.index, desk.writer(caller)

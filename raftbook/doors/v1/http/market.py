@@ -13,27 +13,30 @@ from raftbook.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endp
 from raftbook.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
 from raftbook.doors.v1.reading.query import (
     SYMBOL,
+    TRUE,
     Query,
     choice_parameter,
+    flag_parameter,
     integer_parameter,
     settle_read,
     time_parameter,
 )
 from raftbook.engine.state.event_writer import TRADES_KEPT
-from raftbook.engine.state.order_book import BookSide
+from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.errors import NotReadyError
 from raftbook.feed import Feed
 from raftbook.feed.accounts import without_others
 from raftbook.history.items import trade_id_of
 from raftbook.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
-from raftbook.json_format import Json, book_to_json, decimal_text, instrument_to_json, trade_to_json
+from raftbook.json_format import Json, book_to_json, decimal_text, trade_to_json
 from raftbook.json_format import answers as documents
 from raftbook.json_format.market import candle_to_json, candles_to_json, level3_order_to_json
 from raftbook.json_format.numbers import price_text
+from raftbook.json_format.views import listing_writer
 from raftbook.market_data.candles import CANDLE_INTERVALS
 from raftbook.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_INTEGER
+from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
 
 MAX_BOOK_DEPTH: Final = 5_000
 """Price levels of each side, or orders. Without `depth`, this is the number of levels."""
@@ -57,6 +60,7 @@ _FROM_TRADE_ID: Final = integer_parameter(
     "from_trade_id", "The id of the first trade to return. Default: return the latest trades."
 )
 _TRADES: Final = integer_parameter("limit", "How many trades to return at most.", minimum=1, maximum=1_000, default=100)
+_ALL: Final = flag_parameter("all", "Also return the instruments that have ended and have no positions.")
 _INTERVAL: Final = choice_parameter("interval", "The length of a candle.", CANDLE_INTERVALS, "1m")
 _CANDLES: Final = integer_parameter(
     "limit",
@@ -131,12 +135,17 @@ class MarketHandlers(Handlers):
             Items(trades, lambda trade: trade_to_json(without_others(trade, caller.is_for), instrument)), log_index
         )
 
-    @read_endpoint("/v1/instruments", list[documents.Instrument], tag=_TAG)
+    @read_endpoint("/v1/instruments", list[documents.Instrument], query=(_ALL,), tag=_TAG)
     async def list_instruments(self, _: Request, query: Query) -> Answer:
-        """All instruments, in the order in which they were added."""
+        """The instruments, in the order in which they were added. One that has ended stays while it has positions."""
         log_index = await settle_read(self._desk, query)
-        listed = [(book.instrument, book.status) for book in self._reads.state.exchange.books.values()]
-        return Answer(Items(listed, lambda pair: instrument_to_json(*pair)), log_index)
+        exchange, now, wants_all = self._reads.state.exchange, self._reads.log_time_now, query["all"] in TRUE
+        listed = [
+            listing_writer(exchange, symbol, now)
+            for symbol, book in exchange.books.items()
+            if wants_all or not _is_over(book)
+        ]
+        return Answer(Items(listed, lambda write: write()), log_index)
 
     @read_endpoint(
         "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG
@@ -187,6 +196,11 @@ class MarketHandlers(Handlers):
             )
         except NotReadyError:
             return Days({})
+
+
+def _is_over(book: OrderBook) -> bool:
+    contract = book.listing.contract
+    return book.status is TradingStatus.ENDED and (contract is None or not contract.holders)
 
 
 def _resting(side: BookSide, count: int, instrument: Instrument) -> Items:

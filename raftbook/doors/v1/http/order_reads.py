@@ -36,7 +36,7 @@ from raftbook.history.items import ended_order_of
 from raftbook.history.questions import Answer as Found
 from raftbook.json_format import Json
 from raftbook.json_format import answers as documents
-from raftbook.json_format.numbers import decimal_text
+from raftbook.json_format.numbers import price_text
 from raftbook.json_format.report_text import order_text
 from raftbook.near_names import MOST_COMPARED, nearest
 from raftbook.server.formats.problems import malformed
@@ -216,5 +216,5 @@ def _text(order: OrderState, trigger_price: int | None, instruments: Mapping[str
     text = order_text(encode_plain(order), instruments)
     if trigger_price is None:
         return Raw(text)
-    price = decimal_text(trigger_price, instruments[order.symbol].price_decimals)
+    price = price_text(trigger_price, instruments[order.symbol])
     return Raw(b'%s,"trigger_price":"%s"}' % (text[:-1], price.encode()))

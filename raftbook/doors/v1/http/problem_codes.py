@@ -25,6 +25,8 @@ _OF_CANCELED_ORDERS: Final = frozenset(
         Reason.OCO,
         Reason.DISCONNECTED,
         Reason.TRAILING,
+        Reason.BOOK_CLEARED,
+        Reason.SCHEDULE,
     }
 )
 """Reasons of events. They never refuse a command."""
@@ -78,6 +80,12 @@ WITH_BODY: Final[Codes] = {413: ("body_too_large",), 415: ("unsupported_media_ty
 UNKNOWN_SYMBOL: Final[Codes] = {404: ("unknown_symbol",)}
 UNKNOWN_ASSET: Final[Codes] = {404: ("unknown_asset",)}
 UNKNOWN_ORDER: Final[Codes] = {404: ("unknown_order",)}
+PAYOUT: Final[Codes] = {
+    409: (
+        *("invalid_instrument", "already_settled", "out_of_range"),
+        *("price_too_precise", "price_not_on_tick", "price_outside_range"),
+    )
+}
 NOT_HELD: Final[Codes] = {404: ("not_held",)}
 RANKING_OFF: Final[Codes] = {409: ("ranking_off",)}
 HMAC_SECRET: Final[Codes] = {409: ("no_hmac_secret",)}

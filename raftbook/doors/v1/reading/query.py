@@ -44,6 +44,7 @@ class Parameter(NamedTuple):
     """A parameter of a path, a query or a request on the stream.
 
     `schema` is JSON Schema. `limit` is the key in [limits] that sets the maximum, if the handler checks that.
+    `expectation` is what an error asks for, if that does not follow from the rest.
     """
 
     name: str
@@ -51,6 +52,7 @@ class Parameter(NamedTuple):
     description: str
     required: bool = False
     limit: str | None = None
+    expectation: str = ""
 
     def read(self, value: object) -> Any:
         """`value`, if it is valid. A number may be text. Raises a 400 problem."""
@@ -87,7 +89,8 @@ class Parameter(NamedTuple):
             return f"a whole number from {schema['minimum']} to {schema['maximum']}"
         if "minimum" in schema:
             return f"a number of seconds from {schema['minimum']} to {schema['maximum']:g}"
-        return expected_of(self.name) or f"{self.description[0].lower()}{self.description[1:].removesuffix('.')}"
+        described = f"{self.description[0].lower()}{self.description[1:].removesuffix('.')}"
+        return self.expectation or expected_of(self.name) or described
 
 
 def integer_parameter(

@@ -23,12 +23,15 @@ from raftbook.doors.v1.http.cluster import ClusterHandlers
 from raftbook.doors.v1.http.commands import COMMAND_ENDPOINTS
 from raftbook.doors.v1.http.endpoint import MANY, Answer, Endpoint, EndpointRoute, Handler, declarations_of, routes_of
 from raftbook.doors.v1.http.fix_sessions import FixSessionHandlers
-from raftbook.doors.v1.http.history import HEADERS, HistoryHandlers
+from raftbook.doors.v1.http.history import CURSOR_HEADER, HEADERS, HistoryHandlers
 from raftbook.doors.v1.http.market import MarketHandlers
 from raftbook.doors.v1.http.order_reads import NEXT_HEADER, OrderReadHandlers, is_about_ended
 from raftbook.doors.v1.http.reports import answer_to_unaccepted
 from raftbook.doors.v1.reading.body import read_array, read_fields
 from raftbook.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name
+from raftbook.doors.v1.venue.holdings import HoldingHandlers
+from raftbook.doors.v1.venue.instruments import InstrumentHandlers
+from raftbook.doors.v1.venue.pages import joined_pages
 from raftbook.errors import (
     InvalidCommandError,
     NotEnabledError,
@@ -73,6 +76,9 @@ class ShardHandlers:
             (self._of_shard, (_SHARD,), (history.list_fills, history.list_trades, history.list_transfers)),
             (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements)),
             (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
+            (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
+            (self._list, (), (HoldingHandlers.money,)),
+            (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
             (self._tickers, (), (market.tickers,)),
             (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
             (self._order, (SYMBOL, _SHARD), (orders.get_order,)),
@@ -209,6 +215,18 @@ class ShardHandlers:
         """A shard may not know the asset that is asked for, so each lists all."""
         found, headers = await self._of_all(request, query, asset=None)
         return Answer(self._own(found, query.values.get("asset")), None, headers=headers)
+
+    async def _page(self, request: Request, query: Query) -> Answer:
+        """A cursor is a name, so it means the same in every shard."""
+        if (shard := self._map.shard_of(query["symbol"]) if "symbol" in query else None) is not None:
+            answer = await self._read(shard, request, query)
+            return answer._replace(document=self._own({shard: cast("list[Json]", answer.document)}))
+        _check_of_all(query)
+        answers = await asyncio.gather(*(self._read(shard, request, query) for shard in self._map.names))
+        found = {name: cast("list[Json]", one.document) for name, one in zip(self._map.names, answers, strict=True)}
+        cursors = [answer.headers[CURSOR_HEADER] for answer in answers if CURSOR_HEADER in answer.headers]
+        rows, headers = joined_pages(self._own(found), cursors, query["limit"])
+        return Answer(rows, None, headers={**headers, **_staleness(answers)})
 
     async def _tickers(self, request: Request, query: Query) -> Answer:
         """The totals are sums; the time is the latest of the shards' log times."""

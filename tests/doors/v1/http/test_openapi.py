@@ -17,6 +17,7 @@ from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.doors.v1.http.problem_codes import REFUSALS
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import OPERATIONS, command_from_json
+from raftbook.json_format.decimals import Decimals
 from raftbook.json_format.forms import FORMS
 from raftbook.json_format.typed.spellings import value_of
 from raftbook.process.node_app import NodeApp
@@ -178,6 +179,13 @@ VALUES = [
 ]
 
 
+class OnlyContracts(Decimals):
+    """The schema allows each price that some instrument allows."""
+
+    def may_be_for_contract(self, _command, /):
+        return True
+
+
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command["op"])
 @pytest.mark.campaign
 async def test_a_field_may_be_what_its_schema_allows_and_nothing_else(document, command):
@@ -194,7 +202,10 @@ async def test_a_field_may_be_what_its_schema_allows_and_nothing_else(document, 
             fits = check.fault_of_document(form, changed) is None
             try:
                 command_from_json(
-                    json.dumps(changed), generate_client_order_id=lambda: "gw-1", admit=lambda command, _: command
+                    json.dumps(changed),
+                    generate_client_order_id=lambda: "gw-1",
+                    admit=lambda command, _: command,
+                    decimals=OnlyContracts(),
                 )
             except InvalidCommandError as error:
                 if fits and not re.search(r"has more than 18 decimal places|is too large for", str(error)):

@@ -1,0 +1,1 @@
+"""What the operator of a venue reads: schedules, payouts, positions, all accounts, and the totals of money."""
