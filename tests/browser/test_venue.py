@@ -6,6 +6,7 @@ import re
 import time
 from typing import TYPE_CHECKING
 
+import pytest
 import pytest_asyncio
 from playwright.async_api import expect
 
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from playwright.async_api import Browser, Locator, Page, Route
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
+"""Without it, each test would start the browser and the node again."""
 
 TITLE = '<img src=x onerror="document.title=1"> & <b>rain</b>?'
 CONTRACT = {"op": "add_instrument", "price_decimals": 2, "quantity_decimals": 0, "quote_asset": "USD"}
