@@ -112,6 +112,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     },
     "See it work": {
         "sandbox": Place("cli.commands.sandbox"),
+        "traders": Place("cli.commands.traders"),
         "demo": Place("cli.demo.command"),
         "bench": Place("cli.commands.bench"),
     },

@@ -13,7 +13,8 @@ from raftbook.memory.service import MemoryService
 from raftbook.near_names import check_symbol
 from raftbook.sandbox.market.markets import check_supply, pairs_of, values_of
 from raftbook.sandbox.market.prices import Prices, checked_price
-from raftbook.sandbox.market.traders import Traders, units_of
+from raftbook.sandbox.market.quoting import units_of
+from raftbook.sandbox.market.traders import Traders
 
 _ORIGIN: Final = "traders"
 _STEP_NS: Final = 10**9

@@ -11,6 +11,7 @@ One process directs, and each node has a process of its own. The engine and the 
     nodes/            the process of a node, and the layer before its doors
     cluster.py        these processes, as the director sees them
     director.py       lets the market live, and does what /sandbox asks
+    guests.py         the traders as clients of any cluster
     handle.py         `Sandbox`: starts and steers one from Python
     pytest_plugin.py  the fixture
 """

@@ -79,6 +79,7 @@ ELSEWHERE = {
     "simulate": "tests/cli/test_simulate.py, whose runs take a while",
     "demo": "tests/cli/test_demo.py, with nodes of its own",
     "sandbox": "tests/sandbox/running, with nodes of its own",
+    "traders": "tests/sandbox/test_guests.py, since it runs until it is stopped",
     "bench": "tests/cli/test_bench.py, with nodes of its own",
     "account revoke": "tests/cli/test_account.py, which knows the id of a key",
     "account import": "tests/group/test_import.py, with a roster",

@@ -9,7 +9,8 @@ from raftbook.errors import ProblemError
 from raftbook.json_format import command_from_fields
 from raftbook.sandbox.market.markets import assets_for, deposits_for, like_binance, pairs_of, values_of
 from raftbook.sandbox.market.prices import Playback, Prices
-from raftbook.sandbox.market.traders import TRADERS, Traders, units_of
+from raftbook.sandbox.market.quoting import units_of
+from raftbook.sandbox.market.traders import TRADERS, Traders
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import SetStatus
 from raftbook.vocabulary.types import NEWEST_LEVEL, OrderStatus, TradingStatus

@@ -13,7 +13,8 @@ from typing import Final
 from raftbook.engine.exchange import Exchange
 from raftbook.sandbox.market.markets import Pair, Values
 from raftbook.sandbox.market.prices import Prices
-from raftbook.sandbox.market.traders import Traders, step_towards, units_of
+from raftbook.sandbox.market.quoting import step_towards, units_of
+from raftbook.sandbox.market.traders import Traders
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.types import Side
 

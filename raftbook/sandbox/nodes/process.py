@@ -26,7 +26,8 @@ from raftbook.process.node_app import NodeApp, open_fix_door
 from raftbook.process.running import new_event_loop, raise_descriptor_limit
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.market.markets import Values
-from raftbook.sandbox.market.traders import TRADERS, Traders, units_of
+from raftbook.sandbox.market.quoting import units_of
+from raftbook.sandbox.market.traders import TRADERS, Traders
 from raftbook.sandbox.nodes.layer import Layer
 from raftbook.sandbox.nodes.service import WAIT_S, SandboxService
 from raftbook.sandbox.nodes.steering import steering_door

@@ -1,0 +1,115 @@
+"""The command `raftbook traders`."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine
+from decimal import Decimal
+from typing import Annotated
+
+import typer
+
+from cli.common import completion, options
+from cli.common.access import Access, talk
+from cli.display.errors import WrongUsageError, tell
+from cli.display.output import print_result
+from raftbook.errors import InvalidCommandError, ProblemError
+
+app = typer.Typer()
+
+_DOINGS = {
+    "trading": "is trading; the maker quotes",
+    "auction": "is in an auction; the maker quotes",
+    "halted": "is halted; the traders wait",
+    "closed": "is closed; the traders wait",
+    "ended": "has ended",
+}
+
+
+@app.command()
+@options.grouped
+def traders(
+    *,
+    symbols: Annotated[
+        list[str], typer.Argument(metavar="SYMBOL...", autocompletion=completion.symbols, help="The instruments.")
+    ],
+    price: str | None = options.text(
+        "--price", "PRICE", "Where the price begins. Default: the last trade.", parser=options.amount("price")
+    ),
+    quantity: str | None = options.text(
+        "--quantity",
+        "QUANTITY",
+        "The usual size of a quote. Default: a fiftieth of the free money, or 100 lots without assets.",
+        parser=options.amount("quantity"),
+    ),
+    accounts: str = options.text(
+        "--accounts",
+        "MAKER[,TAKER]",
+        "Their accounts. With only one, there is no taker. Default: sandbox-maker,sandbox-taker.",
+        default="sandbox-maker,sandbox-taker",
+    ),
+    seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Lets the sandbox's traders trade in any cluster: a maker quotes, and a taker trades once a second.
+
+    They use only the money that their accounts have. They run until Ctrl-C or until all instruments have ended, and
+    then cancel the quotes. If they are cut off, the exchange cancels all orders of the maker's account.
+    """
+    import random
+
+    from raftbook.client import RaftbookClient
+    from raftbook.sandbox.guests import Guests
+
+    names = [name.strip() for name in accounts.split(",")]
+    if len(names) > 2 or len(set(names)) < len(names) or not all(names):
+        raise WrongUsageError("--accounts: name the maker's account, or two different ones, such as maker,taker")
+    first_price, size = _decimal(price, "price"), _decimal(quantity, "quantity")
+
+    def show(symbol: str, status: str) -> None:
+        print_result({"symbol": symbol, "status": status}, output, lambda _: f"{symbol} {_DOINGS[status]}")
+
+    async def trade(client: RaftbookClient) -> None:
+        guests = Guests(client, names, random.random() if seed is None else seed, show, tell)  # noqa: S311 (no secret)
+        try:
+            await guests.join(symbols, first_price, size)
+        except ProblemError as problem:
+            if problem.status == 403:
+                raise ProblemError(403, problem.code, f"{problem}, or name the key's own with --accounts") from None
+            raise
+        await guests.run()
+
+    talk(access, lambda client: _until_signal(trade(client)))
+
+
+async def _until_signal(work: Coroutine[object, object, None]) -> None:
+    """The first signal cancels the work. Later ones do not disturb its cleanup: `timeout` sends two at once."""
+    import asyncio
+    import signal
+
+    task = asyncio.ensure_future(work)
+    signals: list[int] = []
+
+    def end(number: int) -> None:
+        if not signals:
+            task.cancel()
+        signals.append(number)
+
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # As under `nohup`.
+            asyncio.get_running_loop().add_signal_handler(number, end, number)
+    await asyncio.wait([task])
+    if task.cancelled():
+        raise typer.Exit(128 + signals[0])
+    task.result()
+
+
+def _decimal(text: str | None, field: str) -> Decimal | None:
+    from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, number_text, parse_number
+
+    if text is None:
+        return None
+    number = parse_number(text.encode(), -1) if len(text) <= MAX_NUMBER_CHARACTERS else "the number is too long"
+    if isinstance(number, str):
+        raise InvalidCommandError(f"{field}: {number}")
+    return Decimal(number_text(number))

@@ -1,0 +1,144 @@
+"""The view of the traders, from what a client can read. Their money limits their orders. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from raftbook.engine.trading.limits import instrument_of
+from raftbook.json_format import command_from_fields
+from raftbook.sandbox.market.quoting import LEVEL_DOLLARS, SIGN, allowed_quantity
+from raftbook.vocabulary.commands import AddInstrument
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MOST_FEE, Side, TradingStatus
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import Book, Order
+
+_LEVELS: Final = 10
+_QUOTES_IN_MONEY: Final = 50
+"""A usual quote takes this part of the money that is free for its side."""
+_USUAL_LOTS: Final = 100
+"""In an instrument without assets."""
+
+
+class Holdings(NamedTuple):
+    """What an account has `free` of each asset, and its `position` if the instrument is a contract."""
+
+    free: Mapping[str, str]
+    position: str = "0"
+
+
+def instrument_from(document: Mapping[str, object]) -> Instrument:
+    command = command_from_fields(
+        "add_instrument", {name: document[name] for name in Instrument._fields if name in document}
+    )
+    assert isinstance(command, AddInstrument)
+    instrument = instrument_of(command)
+    assert isinstance(instrument, Instrument)
+    return instrument
+
+
+def price_from(text: str, instrument: Instrument) -> int:
+    return _units(text, instrument.price_decimals) - instrument.floor
+
+
+def _units(text: str, decimals: int) -> int:
+    return int(Decimal(text).scaleb(decimals))
+
+
+class ClientView:
+    """`orders` are the maker's. The first of the `holdings` is the maker's too.
+
+    `size` is the usual quantity of a quote. Without it, the money decides, which so many `markets` share.
+    """
+
+    levels = _LEVELS
+
+    def __init__(
+        self,
+        instrument: Instrument,
+        book: Book,
+        orders: Sequence[Order],
+        holdings: Mapping[str, Holdings],
+        *,
+        size: int | None,
+        markets: int,
+    ) -> None:
+        self.instrument, self.log_index, self.maker = instrument, book["log_index"], next(iter(holdings))
+        self.status = TradingStatus[book.get("status", "trading").upper()]
+        self.short_of_money: dict[str, str] = {}
+        """For each account that could not pay for an order: the asset."""
+        self._levels = {Side.BUY: book["bids"], Side.SELL: book["asks"]}
+        self._quotes = {
+            side: [
+                (one["order_id"], price_from(one["price"], instrument), self._quantity_from(one["leaves_quantity"]))
+                for one in orders
+                if one["side"] == side.label and "price" in one
+            ]
+            for side in Side
+        }
+        self._width = (instrument.cap_price or 0) - instrument.floor
+        self._size, self._markets = size, markets
+        self._rooms = {account: self._rooms_of(account, one) for account, one in holdings.items()}
+        self._left = {account: dict(rooms) for account, rooms in self._rooms.items()}
+
+    def quotes(self, side: Side) -> list[tuple[int, int]]:
+        return [(order_id, price) for order_id, price, _ in self._quotes[side]]
+
+    def best_of_users(self, side: Side) -> int | None:
+        for price_text, quantity in self._levels[side]:
+            price = price_from(price_text, self.instrument)
+            if self._quantity_from(quantity) > sum(leaves for _, one, leaves in self._quotes[side] if one == price):
+                return price
+        return None
+
+    def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
+        """Sets the money for this order aside."""
+        instrument, share = self.instrument, dollars / LEVEL_DOLLARS
+        if instrument.quote_asset is None:
+            return allowed_quantity(int(share * (self._size or _USUAL_LOTS * instrument.lot_size)), price, instrument)
+        cost, left = self._cost(side, price), self._left[account]
+        # A contract costs next to nothing near its floor or cap. Quotes there should not be huge.
+        usual_cost = self._width * MOST_FEE // 2 if instrument.is_contract else cost
+        size = self._size or self._rooms[account][side] / usual_cost / _QUOTES_IN_MONEY / self._markets
+        quantity = allowed_quantity(min(int(share * size), left[side] // cost), price, instrument)
+        if quantity * cost > left[side]:
+            self.short_of_money[account] = self._asset(side)
+            return 0
+        left[side] -= quantity * cost
+        return quantity
+
+    def _asset(self, side: Side) -> str:
+        """What an order of this side needs."""
+        return (self.instrument.base_asset if side is Side.SELL else None) or self.instrument.quote_asset or ""
+
+    def _cost(self, side: Side, price: int) -> int:
+        """Of one unit of quantity, with its fee. Times `MOST_FEE`, in units of a notional or of the base asset."""
+        instrument = self.instrument
+        fee = max(0, instrument.maker_fee or 0, instrument.taker_fee or 0)
+        if instrument.is_contract:
+            stake = price if side is Side.BUY else self._width - price
+            return stake * MOST_FEE + fee * min(price, self._width - price)
+        return price * (MOST_FEE + fee) if side is Side.BUY else MOST_FEE
+
+    def _rooms_of(self, account: str, holdings: Holdings) -> dict[Side, int]:
+        """What new orders of each side may cost. For contracts, see rule 50 of SEMANTICS.md."""
+        instrument = self.instrument
+        notional_decimals = instrument.price_decimals + instrument.quantity_decimals
+        free = {side: holdings.free.get(self._asset(side), "0") for side in Side}
+        money = _units(free[Side.BUY], notional_decimals) * MOST_FEE
+        if not instrument.is_contract:
+            return {Side.BUY: money, Side.SELL: self._quantity_from(free[Side.SELL]) * MOST_FEE}
+        position = self._quantity_from(holdings.position)
+        needs = {
+            side: sum(leaves * self._cost(side, price) for _, price, leaves in quotes if account == self.maker)
+            - max(0, -SIGN[side] * position) * self._width * MOST_FEE
+            for side, quotes in self._quotes.items()
+        }
+        held = max(0, *needs.values())
+        return {side: max(0, money) + held - need for side, need in needs.items()}
+
+    def _quantity_from(self, text: str) -> int:
+        return _units(text, self.instrument.quantity_decimals)

@@ -1,0 +1,162 @@
+"""How a maker quotes and a taker trades in one instrument. Pure: it reads a view, and returns ordinary commands.
+
+Prices are in the instrument's units. Those of a contract count from its floor.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from itertools import count
+from random import Random
+from typing import Final, Protocol
+
+from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MAX_INTEGER, Number, OrderType, Side, TimeInForce, TradingStatus
+
+LEVEL_DOLLARS: Final = 9_000
+"""The usual size of a quote in a sandbox. A view turns such sizes into quantities."""
+TRADE_DOLLARS: Final = 1_500
+SIGN: Final = {Side.BUY: 1, Side.SELL: -1}
+_SPARE_LEVELS: Final = 8
+"""A quote stays until it is so many levels behind the last one."""
+_TAKEN_LEVELS: Final = 3
+"""How far from the fair price a taker trades."""
+_LONGEST_STEP: Final = 0.1
+"""Of the price, between two trades of a move."""
+
+
+class View(Protocol):
+    """What the traders know of an instrument and of themselves. The maker quotes so many `levels` a side."""
+
+    instrument: Instrument
+    status: TradingStatus
+    log_index: int
+    maker: str
+    levels: int
+
+    def quotes(self, side: Side) -> Iterable[tuple[int, int]]:
+        """The ids and prices of the maker's orders."""
+
+    def best_of_users(self, side: Side) -> int | None:
+        """The best price of all other orders."""
+
+    def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
+        """Of a new order. 0 if the account cannot pay for one."""
+
+
+def units_of(price: float, instrument: Instrument) -> int:
+    """The nearest price that an order can have."""
+    ticks: int = round((price * 10**instrument.price_decimals - instrument.floor) / instrument.tick_size)
+    return _in_range(ticks * instrument.tick_size, instrument)
+
+
+def _in_range(price: int, instrument: Instrument) -> int:
+    tick = instrument.tick_size
+    highest = MAX_INTEGER // 8 // tick // instrument.lot_size * tick
+    if instrument.cap_price is not None:
+        highest = min(highest, instrument.cap_price - instrument.floor - tick)
+    return max(tick, min(price, highest))
+
+
+def step_towards(last: int, target: int, instrument: Instrument) -> int:
+    """How far the next trade may go. It stays well within the price band."""
+    share = min(_LONGEST_STEP, (instrument.price_band or math.inf) / 20_000)
+    most = max(1, int(last * share) // instrument.tick_size) * instrument.tick_size
+    return max(last - most, min(target, last + most))
+
+
+def pushed(price: int, traded_at: int, tick: int) -> int:
+    """The fair price after a user has traded. If that was far from `price`, half of the push stays."""
+    if abs(traded_at - price) <= _TAKEN_LEVELS * _spacing(price, tick):
+        return price
+    return (traded_at + price) // 2 // tick * tick
+
+
+def allowed_quantity(quantity: int, price: int, instrument: Instrument) -> int:
+    """The nearest one that an order at this price can have."""
+    lot = instrument.lot_size
+    least = max(instrument.min_quantity or 1, -(-(instrument.min_notional or 0) // price))
+    most = min(instrument.max_quantity or MAX_INTEGER, (instrument.max_notional or MAX_INTEGER // 4) // price)
+    return max(-(-least // lot), min(quantity, most) // lot) * lot
+
+
+def _spacing(price: int, tick: int) -> int:
+    """Between two quotes: a round number of ticks, near a ten-thousandth of the price."""
+    ticks = max(1, price // tick // 10_000)
+    power: int = 10 ** (len(str(ticks)) - 1)
+    return tick * power * max(factor for factor in (1, 2, 5) if factor * power <= ticks)
+
+
+class Quoting:
+    """Makes the commands of the traders for the market that the view shows."""
+
+    def __init__(self, view: View, random_source: Random) -> None:
+        self._view = view
+        self._instrument = view.instrument
+        self._random = random_source
+        prefix = f"{view.instrument.symbol}-{view.log_index}-"
+        self._names = (f"{prefix}{number}" for number in count(1))
+
+    def step(self, price: int, taker: str | None) -> list[Command]:
+        """The maker quotes around the price, and the taker trades once. In an auction, the taker waits.
+
+        A user's order that is better than the price stays first in the book, and the taker fills it bit by bit.
+        """
+        is_trading = self._view.status is TradingStatus.TRADING
+        bid, ask = (self._view.best_of_users(side) if is_trading else None for side in (Side.BUY, Side.SELL))
+        below, above = min(price, ask or price), max(price, bid or price)
+        commands = [*self.cancels(Side.BUY, below), *self.cancels(Side.SELL, above)]
+        commands += [*self.quotes(Side.BUY, below), *self.quotes(Side.SELL, above)]
+        if taker is None or not is_trading:
+            return commands
+        side = Side.BUY if below < price else Side.SELL if above > price else self._random.choice(tuple(Side))
+        limit = price + SIGN[side] * _TAKEN_LEVELS * _spacing(price, self._instrument.tick_size)
+        dollars = TRADE_DOLLARS * self._random.lognormvariate(0, 1) * (1 if below == above else 4)
+        return [*commands, *self._sized(taker, side, _in_range(limit, self._instrument), dollars)]
+
+    def cancels(self, side: Side, price: int, *, is_taken: bool = False) -> list[Command]:
+        """Of the quotes that are too far from the price. Also of those at it or beyond, unless they are to be taken."""
+        farthest = self._reach(price, self._view.levels + _SPARE_LEVELS)
+        return [
+            CancelOrder(self._view.maker, order_id, None)
+            for order_id, quoted in self._view.quotes(side)
+            if (distance := SIGN[side] * (price - quoted)) > farthest or (distance <= 0 and not is_taken)
+        ]
+
+    def quotes(self, side: Side, price: int) -> list[Command]:
+        """Those that are missing behind the price. The nearest are the smallest."""
+        spacing, sign = _spacing(price, self._instrument.tick_size), SIGN[side]
+        quoted = {one for _, one in self._view.quotes(side)}
+        best = sign * ((sign * price - 1) // spacing) * spacing
+        commands: list[Command] = []
+        for level, one in enumerate(range(best, best - sign * self._reach(price, self._view.levels), -sign * spacing)):
+            if one not in quoted and one == _in_range(one, self._instrument):
+                dollars = LEVEL_DOLLARS * min(1, 0.4 + level / 10) * self._random.lognormvariate(0, 0.5)
+                commands += self._sized(self._view.maker, side, one, dollars)
+        return commands
+
+    def _reach(self, price: int, levels: int) -> int:
+        """So many levels, or as many as the limit of open orders allows. During a move, old ones count too."""
+        most = max(1, (self._instrument.max_open_orders or MAX_INTEGER) // 3 - 1)
+        return min(levels, most) * _spacing(price, self._instrument.tick_size)
+
+    def _sized(self, account: str, side: Side, price: int, dollars: float) -> list[NewOrder]:
+        quantity = self._view.quantity(account, side, price, dollars)
+        return [self.order(account, side, price, quantity)] if quantity else []
+
+    def order(self, account: str, side: Side, price: int, quantity: int) -> NewOrder:
+        """The maker's order rests, and that of the taker does not."""
+        instrument, is_maker = self._instrument, account == self._view.maker
+        return NewOrder(
+            instrument.symbol,
+            account,
+            next(self._names),
+            side,
+            OrderType.LIMIT,
+            TimeInForce.GTC if is_maker else TimeInForce.IOC,
+            Number(price + instrument.floor, instrument.price_decimals),
+            Number(quantity, instrument.quantity_decimals),
+            is_maker and self._view.status is not TradingStatus.AUCTION,
+        )
