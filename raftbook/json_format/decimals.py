@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from raftbook.json_format.fields import DEFAULT_ACCOUNT
 from raftbook.json_format.typed.currency_signs import split_signs, without_signs
 from raftbook.json_format.typed.typed_numbers import doubt_about, read_number
+from raftbook.vocabulary.types import VENUE_LEVEL
 
 if TYPE_CHECKING:
     from raftbook.engine.exchange import Exchange
@@ -138,7 +139,9 @@ class ExchangeDecimals(Decimals):
 
     def _is_contract(self, symbol: str) -> bool | None:
         found = self._exchange.instruments.get(symbol)
-        return None if found is None else found.is_contract
+        if found is None:  # It may be on its way, even in the same request.
+            return self._exchange.feature_level >= VENUE_LEVEL
+        return found.is_contract
 
     def _symbol_of_order(self, account: str, name: int | str) -> str | None:
         exchange = self._exchange
