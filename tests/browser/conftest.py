@@ -69,7 +69,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if FOLDER in item.path.parents:
             # Two groups at once, each with a chromium: the tests of one share the cluster, the others start their own.
             item.add_marker(pytest.mark.xdist_group("page" if "cluster" in item.fixturenames else "other pages"))
-            item.add_marker(pytest.mark.asyncio(loop_scope="session"), append=False)
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")

@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from playwright.async_api import Browser
+import pytest
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
 
 NAME = "exchange.localhost"
 """Browsers take every name below localhost for this machine; to a node it is a stranger's."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.async_api import expect
 
 from raftbook.client import RaftbookClient
@@ -9,6 +10,8 @@ from raftbook.group.keys import keys_of
 from raftbook.security.signing import format_key
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
 
 ROSTER = "Name;USD\nJosé Müller;2000,50\n<img src=x>;\n".encode("cp1252")
 

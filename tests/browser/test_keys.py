@@ -25,6 +25,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from playwright.async_api import Browser, Page, Route
+import pytest
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
 
 KEYS = {
     "operator": ApiKey(Role.ADMIN, "adminkey", bytes(range(32))),

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
     from raftbook.trial.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.asyncio(loop_scope="session")
+
 BIG = "(_, value) => (typeof value === 'bigint' ? `${value}n` : value)"
 
 

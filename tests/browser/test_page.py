@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from raftbook.trial.local_cluster import LocalCluster
     from tests.browser.conftest import Pages
 
+pytestmark = pytest.mark.asyncio(loop_scope="session")
+
 
 async def enter(page: Page, side: str, price: str, quantity: str) -> None:
     await page.locator(f".side.{side}").click()

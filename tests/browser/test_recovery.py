@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from playwright.async_api import expect
 
 from raftbook import RaftbookClient
@@ -11,6 +12,8 @@ from raftbook.maintenance.repair import vote_alone
 from tests.browser.conftest import Pages
 from tests.browser.test_page import enter
 from tests.system.system_cluster import SystemCluster
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
 
 
 async def test_the_page_asks_for_a_reload_and_sends_no_order(browser, tmp_path):
