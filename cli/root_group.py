@@ -81,7 +81,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
             Place("cli.commands.trading.orders"),
         ),
         **dict.fromkeys(("fills", "settlements"), Place("cli.commands.trading.history")),
-        "balances": Place("cli.commands.trading.money"),
+        **dict.fromkeys(("balances", "positions"), Place("cli.commands.trading.money")),
     },
     "Follow the market": {
         **dict.fromkeys(("book", "trades", "instruments"), Place("cli.commands.trading.market")),
@@ -98,11 +98,11 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "fix": Place("cli.commands.operating.fix", is_group=True),
         "certs": Place("cli.commands.operating.certs", is_group=True),
         "cluster": Place("cli.commands.operating.cluster", "cluster_app", is_group=True),
-        "instrument": Place("cli.commands.trading.market", "instrument_app", is_group=True),
+        "instrument": Place("cli.commands.operating.instrument", is_group=True),
     },
     "Manage money": {
         "asset": Place("cli.commands.trading.money", "asset_app", is_group=True),
-        **dict.fromkeys(("deposit", "withdraw", "transfer"), Place("cli.commands.trading.money")),
+        **dict.fromkeys(("deposit", "withdraw", "transfer", "money"), Place("cli.commands.trading.money")),
         "ranking": Place("cli.commands.group"),
     },
     "Without a cluster": {
@@ -146,13 +146,6 @@ class Group(TyperGroup):
         for panel, rows in panels.items():
             with formatter.section(panel):
                 formatter.write_dl([(name.ljust(width), sentence) for name, sentence in rows])
-
-    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Returns the command's name, the command, and the other arguments."""
-        plural = f"{ctx.info_name}s"
-        if args[0] == "list" and plural in PLACES:
-            ctx.fail(f"No such command 'list'. Did you mean `raftbook {plural}`?")
-        return super().resolve_command(ctx, args)
 
 
 class RootGroup(Group):

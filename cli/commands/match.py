@@ -39,11 +39,14 @@ def match(
 
     The input is JSON lines or any other order file: CSV, a FIX log, recorded order flow.
 
-    Each command gets the next log index. It may have a `timestamp` in nanoseconds, which moves the clock: orders that
-    expire by then expire first. The default `account` is "default", the default `client_order_id` on line N "line-N".
+    Each command gets the next log index. The default `account` is "default", the default `client_order_id` on line N
+    "line-N".
 
-    {"op":"book","symbol":"ACME","depth":5} prints the book. A line that cannot be read is answered with
-    `command_rejected` and changes nothing.
+    The clock begins in 1970. A line's `timestamp`, in nanoseconds or ISO 8601, moves it: orders expire and schedules
+    take their steps first. {"op":"tick","timestamp":"2027-03-25T08:00:00Z"} does nothing else.
+
+    {"op":"book","symbol":"ACME","depth":5} prints the book. {"op":"positions"} and {"op":"balances"} print those. A
+    line that cannot be read is answered with `command_rejected` and changes nothing.
     """
     from cli.display.errors import ExitCode, WrongUsageError, tell
     from cli.files.matcher import Matcher
@@ -86,7 +89,9 @@ def _is_file(stream: TextIO) -> bool:
 
 
 def _table_writer() -> Callable[[list[Json]], None]:
-    from cli.display.render import event_line, ladder
+    from cli.display.render import BALANCES, event_line, ladder
+    from cli.display.tables import FittingTable
+    from cli.display.venue import POSITIONS
 
     screen = console()
 
@@ -94,7 +99,11 @@ def _table_writer() -> Callable[[list[Json]], None]:
         for value in values:
             if "book" in value:
                 screen.print(ladder(value))
-            else:
+            elif "event" in value:
                 print(event_line(value))
+            else:
+                ((name, rows),) = value.items()
+                columns = POSITIONS if name == "positions" else BALANCES
+                screen.print(FittingTable(name, columns, cast("list[Json]", rows)))
 
     return write

@@ -1,13 +1,18 @@
-"""Asks a node for the decimals of instruments and assets. They decide what a number such as `1,500` means."""
+"""Asks a node for the decimals of instruments and assets. They decide what a number such as `1,500` means.
+
+The instruments also decide whether a price may be zero or less.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable
+import re
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cli.common.access import Access, talk
-from raftbook.errors import ProblemError
+from cli.display.errors import sentence_of, tell
+from raftbook.errors import ProblemError, UnreachableError
 from raftbook.json_format.decimals import Decimals, Pair
 
 if TYPE_CHECKING:
@@ -15,6 +20,13 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Instrument
 
 _AnswerT = TypeVar("_AnswerT")
+_NOT_ABOVE_ZERO: Final = re.compile(r"-[0-9].*|0[0.]*([eE].*)?")
+
+
+def _has_low_price(order: object) -> bool:
+    return isinstance(order, Mapping) and any(
+        _NOT_ABOVE_ZERO.fullmatch(str(order.get(name))) for name in ("price", "stop_price")
+    )
 
 
 class NodeDecimals(Decimals):
@@ -22,6 +34,25 @@ class NodeDecimals(Decimals):
 
     def __init__(self, access: Access) -> None:
         self._access = access
+
+    def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
+        """Only a price of zero or less makes it ask. For a replace without a symbol, the node has the last word."""
+        orders = command.get("orders")
+        if not any(map(_has_low_price, [command, *(orders if isinstance(orders, list) else ())])):
+            return False
+        return self._has_contracts and (command.get("symbol") is None or super().may_be_for_contract(command))
+
+    @cached_property
+    def _has_contracts(self) -> bool:
+        try:
+            return any(map(self._is_contract, self._instruments))
+        except UnreachableError as error:
+            tell(f"cannot ask whether this is a contract, whose price may be zero or less: {sentence_of(error)}")
+            return False
+
+    def _is_contract(self, symbol: str) -> bool | None:
+        found = self._instruments.get(symbol)
+        return None if found is None else "cap_price" in found
 
     def _symbols(self) -> Iterable[str]:
         return self._instruments
@@ -51,7 +82,7 @@ class NodeDecimals(Decimals):
 
     @cached_property
     def _instruments(self) -> dict[str, Instrument]:
-        listed = self._ask(lambda client: client.instruments())
+        listed = self._ask(lambda client: client.instruments(include_ended=True))
         return {one["symbol"]: one for one in listed}
 
     @cached_property

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 import shlex
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -54,15 +55,19 @@ def submit_and_report(
 
     With `wait_s` 0, a pending report is enough. Raises InvalidCommandError before anything is sent.
     """
+    from cli.common.decimals import NodeDecimals
     from raftbook.json_format import KeptConditions, command_from_fields
     from raftbook.vocabulary.commands import COMMANDS
 
-    fields = with_plain_numbers(fields, access)
+    decimals = NodeDecimals(access)
+    fields = {**fields, **decimals.decided(fields)}
     if "reference" in fields:
         fields = {**fields, "reference": fields["reference"] or new_client_order_id()}
     op = next(op for op, known in COMMANDS.items() if known is kind)
     conditions = KeptConditions()
-    command = command_from_fields(op, fields, generate_client_order_id=new_client_order_id, admit=conditions)
+    command = command_from_fields(
+        op, fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
+    )
     document = conditions.document(command)
     report, remedy = talk(access, lambda client: _report_and_remedy(client, document, wait_s))
     print_result(report, output, report_view, print_report)
@@ -77,6 +82,26 @@ def submit_and_report(
         then = f"{remedy or 'check `raftbook cluster status`'}; then {_submit_again(document)}"
         tell(f"the outcome of {submission} is unknown after {wait_s:g} s; {then}")
         raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
+
+
+def submit_each(commands: Sequence[Json], access: Access, output: OutputFormat | None) -> None:
+    """Submits commands about instruments, and prints each report. Exits with 1 if one was refused."""
+
+    async def submit(client: RaftbookClient) -> list[tuple[Json, str | None]]:
+        reports = await client.submit_many(commands, wait_s=WAIT_S)
+        return [
+            (report, await remedy_of(client, command, report) if report["status"] == "rejected" else None)
+            for command, report in zip(commands, reports, strict=True)
+        ]
+
+    answers = talk(access, submit)
+    for report, remedy in answers:
+        print_result(report, output, report_view)
+        tell_warning(report)
+        if remedy is not None:
+            tell(remedy)
+    if any(report["status"] == "rejected" for report, _ in answers):
+        raise typer.Exit(ExitCode.FAILED)
 
 
 def with_plain_numbers(fields: Json, access: Access) -> dict[str, Any]:

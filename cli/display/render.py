@@ -6,6 +6,8 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
 from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
+from cli.display.venue import moment, schedule_words
+from raftbook.vocabulary.commands import SetLimits
 
 if TYPE_CHECKING:
     from rich.console import Group
@@ -93,6 +95,9 @@ _WORDS: Final = {
     "credit_limit": "credit limit {}",
     "maker_fee": "maker {} %",
     "taker_fee": "taker {} %",
+    "floor_price": "from {}",
+    "cap_price": "to {}",
+    "title": '"{}"',
     "timeout_s": "after {} s",
     "requested_status": "to {}",
     "status": "{}",
@@ -128,6 +133,8 @@ def event_line(event: Json) -> str:
     if event.get("event") == "asset_added":
         total = f"all accounts together can have {_largest_total(event)}"
         return f"{place}{kind} {event['asset']} with {event['decimals']} decimals; {total}"
+    if (words := _venue_words(event)) is not None:
+        return f"{place}{kind} {event['symbol']}: {words}"
     told = {name: event.get(name) for name in _WORDS}
     if not kind.startswith(_OF_ACCOUNTS):
         told["account"] = None
@@ -145,10 +152,19 @@ def event_line(event: Json) -> str:
         told["reason"] = _reason(event)
     if told["cancel_at"] is not None:
         told["cancel_at"] = utc_time(told["cancel_at"])[:19]
-    refused, moved = event.get("status") == "rejected", event.get("event") == "transferred"
+    refused, moved = event.get("status") == "rejected", event.get("event") in ("transferred", "instrument_settled")
     duplicate = "refused before" if refused else "it counts once" if moved else "this is how it stands now"
     told["duplicate"] = duplicate if told["duplicate"] else None
     return place + " ".join([kind, *(_WORDS[name].format(value) for name, value in told.items() if value is not None)])
+
+
+def _venue_words(event: Json) -> str | None:
+    """Of the events that _WORDS cannot tell."""
+    if event.get("event") == "schedule_changed":
+        return schedule_words(event) or "no schedule"
+    if event.get("event") == "limits_changed":
+        return ", ".join(f"{name} {event[name]}" for name in SetLimits._fields[1:-1] if name in event) or "no limits"
+    return None
 
 
 def _session_words(session: Json) -> str:
@@ -281,8 +297,20 @@ TRADES: Final = (
     Column("log index", "log_index", right=True, rank=6),
     Column("time (UTC)", "timestamp", rank=2),
 )
+
+
+def _next_step(instrument: Json) -> str:
+    step = instrument.get("next_step")
+    return "" if step is None else f"{step['status']} at {moment(step['time'])}"
+
+
 INSTRUMENTS: Final = (
     Column("symbol", "symbol"),
+    Column("title", "title", rank=1, rare=True, wrapped=True),
+    Column("floor", "floor_price", right=True, rank=3, rare=True),
+    Column("cap", "cap_price", right=True, rank=3, rare=True),
+    Column("open interest", "open_interest", right=True, rank=4, rare=True),
+    Column("settled at", "settlement_price", right=True, rank=2, rare=True),
     Column("price decimals", "price_decimals", right=True, rank=4),
     Column("quantity decimals", "quantity_decimals", right=True, rank=5),
     Column("tick size", "tick_size", right=True, rank=2),
@@ -300,6 +328,7 @@ INSTRUMENTS: Final = (
     Column("taker fee %", "taker_fee", right=True, rank=13, rare=True),
     Column("fee asset", "fee_asset", rank=13, rare=True),
     Column("status", "status", rank=1),
+    Column("next step (UTC)", _next_step, rank=2, rare=True, wrapped=True),
 )
 BALANCES: Final = (
     Column("account", "account"),

@@ -50,7 +50,7 @@ class Column(NamedTuple):
     """`content` is the field of a row that the column shows, or a function that makes the cell from the row.
 
     Columns of rank 0 are always shown, the others where there is room, the lowest ranks first. One that is `rare` is
-    left out if no row has its field. One that is `wrapped` holds sentences, which may take several lines. `width` is
+    left out if no row has a value. One that is `wrapped` holds sentences, which may take several lines. `width` is
     the least, for what changes on the screen.
     """
 
@@ -75,11 +75,7 @@ class FittingTable:
     ) -> None:
         self._title = title
         self._rows = list(rows)
-        self._columns = [
-            column
-            for column in columns
-            if not column.rare or any(row.get(str(column.content)) is not None for row in self._rows)
-        ]
+        self._columns = [one for one in columns if not one.rare or any(_has_value(one, row) for row in self._rows)]
         self._row_style = row_style
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
@@ -107,6 +103,10 @@ class FittingTable:
         for row in rows:
             table.add_row(*(row[place] for place in shown))
         yield table
+
+
+def _has_value(column: Column, row: Json) -> bool:
+    return bool(column.content(row)) if callable(column.content) else row.get(column.content) is not None
 
 
 def cell(column: Column, row: Json, style: str = "") -> Text:

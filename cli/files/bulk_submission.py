@@ -64,18 +64,18 @@ def submit_file(
     """
     lost_answers = LostAnswers(default_path())
     with opened(file) as descriptor, SpooledTemporaryFile(MEMORY_BYTES) as rows:
-        count = None
+        count, decimals = None, NodeDecimals(access)
         name = "standard input" if file == STDIN else file
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
             order_file = OrderFile(
-                name, lines_of_file(name, descriptor, NodeDecimals(access), sheet), rows, batch=batch or ""
+                name, lines_of_file(name, descriptor, decimals, sheet), rows, batch=batch or "", decimals=decimals
             )
             count = order_file.count
             commands = _in_turn(order_file.commands(from_line))
         elif batch is None:
-            commands = _from_pipe(lines_of_pipe(name, descriptor, NodeDecimals(access), sheet), from_line, lost_answers)
+            commands = _from_pipe(lines_of_pipe(name, descriptor, decimals, sheet), from_line, lost_answers, decimals)
         else:
             raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
         bulk = BulkSubmission(commands, _writer(output), lost_answers)
@@ -266,14 +266,14 @@ async def _in_turn(commands: Iterator[FileCommand]) -> AsyncIterator[FileCommand
 
 
 async def _from_pipe(
-    lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers
+    lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers, decimals: NodeDecimals
 ) -> AsyncIterator[FileCommand | Json]:
     """The commands from a pipe or terminal, as their lines arrive."""
     async for line in lines:
         if line.number < from_line:
             continue
         try:
-            command = read_command(line)
+            command = read_command(line, decimals)
         except InvalidCommandError as error:
             yield refusal(line, error)
             continue

@@ -18,7 +18,7 @@ import typer
 from cli.common.access import Access, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import remedy_of
-from cli.common.submission import new_client_order_id, with_plain_numbers
+from cli.common.submission import new_client_order_id
 from cli.display.errors import ExitCode, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, wants_table
 from cli.files.bulk_submission import opened, refusal
@@ -37,8 +37,9 @@ from raftbook.json_format import (
     event_to_json,
     order_to_json,
 )
-from raftbook.json_format.numbers import average_price, number_text
+from raftbook.json_format.numbers import average_price, number_text, price_text
 from raftbook.order_files.streams import command_of
+from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Trade
@@ -59,12 +60,12 @@ class DryRun:
     def __init__(self, view: MarketView, now: int) -> None:
         self.log_index = view.log_index
         self._now = now
-        self._exchange = exchange_of(view)
+        self._exchange = exchange_of(view, now)
         self._last_known_order_id = self._exchange.registry.last_order_id
 
     def admit(self, command: Command, conditions: Conditions) -> Command:
-        """See `admitted`."""
-        return admitted(command, conditions, self._exchange, self._now)
+        """The command as a node would enter it. Raises InvalidCommandError."""
+        return with_offsets(admitted(command, conditions, self._exchange, self._now), self._now)
 
     def try_out(self, command: Command) -> Json:
         """Executes the command on the local exchange and returns its result. The next command sees its effects."""
@@ -97,7 +98,7 @@ class DryRun:
         instruments = self._exchange.instruments
         json = self._certain(order_to_json(order, instruments))
         if (price := self._exchange.trigger_price(order.order_id)) is not None:
-            json["trigger_price"] = decimal_text(price, instruments[order.symbol].price_decimals)
+            json["trigger_price"] = price_text(price, instruments[order.symbol])
         return json
 
     def _outcome_of(self, state: OrderState, execution: Execution) -> Json:
@@ -106,7 +107,8 @@ class DryRun:
         quantity_decimals = instrument.quantity_decimals
         json: Json = {"traded_quantity": decimal_text(state.filled_quantity, quantity_decimals)}
         if state.filled_quantity:
-            json["average_price"] = average_price(state.notional, state.filled_quantity, instrument.price_decimals)
+            notional = state.notional + instrument.floor * state.filled_quantity
+            json["average_price"] = average_price(notional, state.filled_quantity, instrument.price_decimals)
             json |= _fee_of(state.order_id, execution)
         order = self._exchange.registry.find(state.account, state.client_order_id)
         is_waiting = order is not None and order.is_live
@@ -200,10 +202,13 @@ def _of_stop(stop: Mapping[str, Any]) -> str:
 
 def dry_run_order(fields: Mapping[str, Any], *, access: Access, output: OutputFormat | None) -> None:
     """Prints the estimated result of a new order or list with these `fields`. Exits with 1 if it would be refused."""
-    fields = with_plain_numbers(fields, access)
+    decimals = NodeDecimals(access)
+    fields = {**fields, **decimals.decided(fields)}
     conditions = KeptConditions()
     op = str(fields["op"])
-    command = command_from_fields(op, fields, generate_client_order_id=new_client_order_id, admit=conditions)
+    command = command_from_fields(
+        op, fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
+    )
     dry_run = _dry_run_of([command], access)
     command = dry_run.admit(command, conditions.conditions)
     outcome = dry_run.try_out(command)
@@ -226,12 +231,13 @@ def dry_run_file(
 ) -> None:
     """The same for each line of `file`, which is held in memory. Each command sees the effects of those before it."""
     read: list[tuple[Line, Command | InvalidCommandError, KeptConditions]] = []
+    decimals = NodeDecimals(access)
     with opened(file) as descriptor:
-        for line in lines_of_file(file, descriptor, NodeDecimals(access), sheet):
+        for line in lines_of_file(file, descriptor, decimals, sheet):
             if line.number >= from_line:
                 kept = KeptConditions()
                 try:
-                    read.append((line, command_of(line, new_client_order_id, kept), kept))
+                    read.append((line, command_of(line, new_client_order_id, kept, decimals), kept))
                 except InvalidCommandError as error:
                     read.append((line, error, kept))
     dry_run = _dry_run_of([command for _, command, _ in read if not isinstance(command, InvalidCommandError)], access)

@@ -14,9 +14,9 @@ from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_i
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.json_format import command_from_fields
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.commands import NO_QUANTITY, TAIL, Command, NewList, SetStatus
+from raftbook.vocabulary.commands import NO_QUANTITY, TAIL, AddInstrument, Command, NewList, SetStatus, Settle
 from raftbook.vocabulary.fields import Amount, Word
-from raftbook.vocabulary.records import AccountRecord
+from raftbook.vocabulary.records import AccountRecord, Instrument
 from raftbook.vocabulary.snapshot_rows import OrderRow
 from raftbook.vocabulary.types import (
     FEE_DECIMALS,
@@ -43,8 +43,8 @@ class MarketView(NamedTuple):
     """The market as nodes show it, in the documents of the HTTP interface.
 
     `books` holds level 3 books by symbol. `last_prices` holds the symbols that have traded. `orders` holds the orders,
-    in every status, of the accounts that the commands name. If orders are backed by money, `accounts` and `balances`
-    are those of these accounts.
+    in every status, of the accounts that the commands name. If orders are backed by money, `accounts`, `balances`
+    and `positions` are those of these accounts.
 
     No document shows whether an exit was entered without a quantity. So it counts as such if the commands enter it so.
     `unsized_exits` has the accounts and client order ids of these.
@@ -59,6 +59,7 @@ class MarketView(NamedTuple):
     balances: Sequence[Mapping[str, Any]] = ()
     feature_level: int = 1
     unsized_exits: Collection[tuple[str, str]] = ()
+    positions: Sequence[Mapping[str, Any]] = ()
 
     @property
     def log_index(self) -> int:
@@ -73,7 +74,7 @@ def _of_one_shard(
     symbols = {getattr(command, "symbol", None) for command in commands}
     shards = [shard for shard in gateway["shards"] if symbols.intersection(shard["symbols"])]
     own = [instrument for instrument in instruments for shard in shards if instrument["shard"] == shard["shard"]]
-    if len(shards) != 1 or any("base_asset" in instrument for instrument in own):
+    if len(shards) != 1 or any("quote_asset" in instrument for instrument in own):
         raise WrongUsageError(
             "through a gateway, --dry-run can try only orders of one shard without money; give --url of a node of the "
             "shard"
@@ -84,7 +85,7 @@ def _of_one_shard(
 async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> MarketView:
     """The part of the market that these commands concern."""
     cluster: Mapping[str, Any] = await client.cluster()
-    instruments: Sequence[Mapping[str, Any]] = await client.instruments()
+    instruments: Sequence[Mapping[str, Any]] = await client.instruments(include_ended=True)
     if "shards" in cluster:
         cluster, instruments = _of_one_shard(cluster, instruments, commands)
     accounts = {str(account) for command in commands if (account := getattr(command, "account", None)) is not None}
@@ -114,9 +115,11 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
             if order.quantity == NO_QUANTITY
         },
     )
-    if not any("base_asset" in instrument for instrument in instruments):
+    if not any("quote_asset" in instrument for instrument in instruments):
         return view
+    holders = sorted(accounts) if any("cap_price" in instrument for instrument in instruments) else []
     return view._replace(
+        positions=[position for account in holders for position in await client.positions(account=account)],
         assets=await client.assets(),
         accounts=[await client.account(account) for account in sorted(accounts)],
         balances=[balance for account in sorted(accounts) for balance in await client.balances(account=account)],
@@ -126,23 +129,28 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
 # ---------------------------------------------------------------- the local exchange
 
 
-def exchange_of(view: MarketView) -> Exchange:
+def exchange_of(view: MarketView, now: int = 0) -> Exchange:
     """An exchange with the books in `view`: the accounts' own orders as a whole, and the visible part of all others."""
     exchange = Exchange(feature_level=view.feature_level)
     additions = (
         *(command_from_fields("add_asset", asset) for asset in view.assets),
         *(
-            command_from_fields(
-                "add_instrument", {name: value for name, value in instrument.items() if name != "status"}
-            )
-            for instrument in view.instruments
+            command_from_fields("add_instrument", {name: one[name] for name in AddInstrument._fields if name in one})
+            for one in view.instruments
+        ),
+        *(
+            command_from_fields("set_schedule", {"symbol": one["symbol"], **one["schedule"]})
+            for one in view.instruments
+            if "schedule" in one
         ),
     )
-    execute(exchange, *additions)
+    execute(exchange, *additions, timestamp=now)
     _give_money(exchange, view)
     _add_orders(exchange, view)
-    halted = (instrument for instrument in view.instruments if instrument["status"] != TradingStatus.TRADING.label)
-    execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in halted))
+    others = [one for one in view.instruments if one["status"] != exchange.books[one["symbol"]].status.label]
+    execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in others))
+    settled = [one for one in view.instruments if "settlement_price" in one]
+    execute(exchange, *(Settle(one["symbol"], _number(one["settlement_price"])) for one in settled))
     return exchange
 
 
@@ -170,7 +178,7 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
         exchange.books[order.symbol].side_of(order.side).add_at(order.price, order)
     for symbol, price in view.last_prices.items():
         book = exchange.books[symbol]
-        book.last_trade = _units(price, book.instrument.price_decimals)
+        book.last_trade = _price(price, book.instrument)
     registry = exchange.registry
     registry.last_order_id = max((*own, *shown), default=0)
     for order_id, order in sorted(orders.items()):
@@ -202,7 +210,7 @@ def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
         book.side_of(order.side).unpriced.append(order)
     elif "trigger_price" in json:
         # All best prices that give this trigger price act alike. This is the one nearest to it.
-        scaled = _units(json["trigger_price"], book.instrument.price_decimals) * HUNDRED_PERCENT
+        scaled = _price(json["trigger_price"], book.instrument) * HUNDRED_PERCENT
         percent = _units(json["trailing_percent"], PERCENT_DECIMALS)
         is_buy = order.side == Side.BUY
         best = scaled // (HUNDRED_PERCENT + percent) if is_buy else -(scaled // (percent - HUNDRED_PERCENT))
@@ -214,12 +222,20 @@ def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
 
 
 def _give_money(exchange: Exchange, view: MarketView) -> None:
-    """Gives the accounts their money, fees and status. Orders of others need no money, since they are in the book."""
+    """Gives the accounts their money, positions, fees and status. Orders of others in the book need no money."""
     for balance in view.balances:
         decimals = exchange.assets[balance["asset"]].decimals
         own = exchange.registry.account(balance["account"]).balance(balance["asset"])
         own.amount = _units(balance["balance"], decimals)
         own.credit_limit = _units(balance["credit_limit"], decimals)
+    for held in view.positions:
+        listing, name = exchange.books[held["symbol"]].listing, held["account"]
+        settlement, contract = listing.settlement, listing.contract
+        assert settlement is not None
+        assert contract is not None
+        position = contract.position(name, exchange.registry.account(name).balance(settlement.quote_asset))
+        quantity = _units(held["quantity"], listing.quantity_decimals)
+        contract.set_position(position, quantity, _units(held["paid"], settlement.quote_decimals))
     for account in view.accounts:
         exchange.keep_account(AccountRecord(account["account"], AccountStatus[account["status"].upper()]))
         for fees in account["fees"]:
@@ -260,15 +276,17 @@ def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = Fa
     """The engine's order for a document. With `is_unsized`, it got its quantity from its entry."""
     listing = exchange.books[json["symbol"]].listing
     prices, quantities = listing.price_decimals, listing.quantity_decimals
-    decimals = {"price": prices, "stop_price": prices, "notional": prices + quantities}
     row: dict[str, Any] = {**_NOT_SHOWN, **json}
     for name, value in row.items():
         if name in _WORDS:
             row[name] = _WORDS[name][value.upper()]
         elif name in _NUMBERS:
-            row[name] = Number(int(value.replace(".", "")), len(value.partition(".")[2]))
-        elif value is not None and (name in decimals or name.endswith("quantity")):
-            row[name] = _units(value, decimals.get(name, quantities))
+            row[name] = _number(value)
+        elif value is not None and name in ("price", "stop_price"):
+            row[name] = _price(value, listing.instrument)
+        elif value is not None and name.endswith("quantity"):
+            row[name] = _units(value, quantities)
+    row["notional"] = _units(row["notional"], prices + quantities) - listing.instrument.floor * row["filled_quantity"]
     is_iceberg = row["status"] == OrderStatus.OPEN and row["visible_quantity"] is not None
     row["hidden_quantity"] = row["leaves_quantity"] - row["visible_quantity"] if is_iceberg else 0
     fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
@@ -282,6 +300,14 @@ def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = Fa
         entered.quantity = NONE
         order.entered = entered
     return order
+
+
+def _number(text: str) -> Number:
+    return Number(int(text.replace(".", "")), len(text.partition(".")[2]))
+
+
+def _price(text: str, instrument: Instrument) -> int:
+    return _units(text, instrument.price_decimals) - instrument.floor
 
 
 def _units(text: str, decimals: int) -> int:

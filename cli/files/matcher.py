@@ -3,15 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from contextlib import suppress
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 
 import msgspec
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import Json, admitted, book_to_json, command_from_json, dumps, event_to_json, fields_from_json
+from raftbook.json_format import (
+    Json,
+    admitted,
+    book_to_json,
+    command_from_json,
+    dumps,
+    event_to_json,
+    fields_from_json,
+    record_to_json,
+    value_of_field,
+)
 from raftbook.json_format.decimals import ExchangeDecimals
+from raftbook.json_format.typed.iso_times import parse_time
 from raftbook.order_files import Line
+from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import AddInstrument, Command, Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
 
@@ -22,6 +35,9 @@ Value = TypeVar("Value")
 
 ORIGIN: Final = "local"
 _SYMBOL: Final = msgspec.json.Decoder(str)
+_NAME: Final = msgspec.json.Decoder(str | None)
+_READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol"), "balances": ("account", "asset")}
+"""What a line can ask for, each with its fields."""
 _NULL: Final = msgspec.Raw(b"null")
 _TIMESTAMP: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=0, le=MAX_INTEGER)] | None)
 _DEPTH: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=1, le=MAX_INTEGER)] | None)
@@ -47,7 +63,7 @@ class Matcher:
         self.instrument_events = [event for command in instruments for event in self.execute(command)]
 
     def answer(self, line: Line) -> list[Json]:
-        """Executes one line of input. Returns its events, a book, or a rejection if the line is not a command."""
+        """Executes one line of input. Returns its events, what it asks for, or a rejection if it cannot be read."""
         try:
             return self._answer(line)
         except InvalidCommandError as error:
@@ -59,11 +75,17 @@ class Matcher:
         """Executes the command at log time `timestamp`, or later, since log time never goes back. Returns all events.
 
         First come the orders that expired meanwhile, then the command's events, then the indications of auctions.
+        All holders of a settled contract are paid at once.
         """
         exchange = self.exchange
         executions = execute(exchange, command, timestamp=timestamp)
         assert any(execution.origin == ORIGIN and execution.events for execution in executions), "every one is answered"
-        return [event_to_json(event, exchange.instruments) for execution in executions for event in execution.events]
+        while exchange.timetable.unpaid:
+            executions += execute(exchange)
+        return self._events(executions)
+
+    def _events(self, executions: Sequence[Execution]) -> list[Json]:
+        return [event_to_json(event, self.exchange.instruments) for one in executions for event in one.events]
 
     def book(self, symbol: str, depth: int | None = None) -> Json:
         return book_of(self.exchange, self.exchange.log_index, symbol, depth)
@@ -72,29 +94,50 @@ class Matcher:
         if line.text is None:
             raise InvalidCommandError(line.fault)
         fields = fields_from_json(line.text)
-        timestamp = _read("timestamp", _TIMESTAMP, fields.pop("timestamp", _NULL), "whole nanoseconds since the epoch")
-        if "op" in fields and bytes(fields["op"]) == b'"book"':
+        log_time = max(_timestamp(fields.pop("timestamp", _NULL)), self.exchange.time)
+        if isinstance(op := value_of_field(fields.get("op")), str) and op in _READS:
             del fields["op"]
-            return [self._answer_book(line, fields)]
-        log_time = max(timestamp or 0, self.exchange.time)
+            return self._answer_read(line, op, fields, log_time)
         command = command_from_json(
             dumps(fields),
             generate_client_order_id=lambda: f"line-{line.number}",
             admit=lambda command, conditions: admitted(command, conditions, self.exchange, log_time),
             decimals=ExchangeDecimals(self.exchange),
         )
-        return self.execute(command, log_time)
+        return self.execute(with_offsets(command, log_time), log_time)
 
-    def _answer_book(self, line: Line, fields: dict[str, msgspec.Raw]) -> Json:
+    def _answer_read(self, line: Line, op: str, fields: dict[str, msgspec.Raw], log_time: int) -> list[Json]:
+        """If the line moves the clock, the events up to then come first."""
+        exchange = self.exchange
         for name in fields:
-            if name not in ("symbol", "depth"):
-                raise InvalidCommandError(f"{name[:36]}: book has no such field; it takes symbol and depth", name[:36])
-        symbol = _read("symbol", _SYMBOL, fields.get("symbol", _NULL), "the symbol of an instrument")
+            if name not in _READS[op]:
+                detail = f"{name[:36]}: {op} has no such field; it takes {' and '.join(_READS[op])}"
+                raise InvalidCommandError(detail, name[:36])
+        decoder: msgspec.json.Decoder[Any] = _SYMBOL if op == "book" else _NAME
+        symbol = _read("symbol", decoder, fields.get("symbol", _NULL), "the symbol of an instrument")
+        account, asset = (_read(name, _NAME, fields.get(name, _NULL), "a name") for name in ("account", "asset"))
         depth = _read("depth", _DEPTH, fields.get("depth", _NULL), "a whole number of levels, 1 or more")
-        if symbol not in self.exchange.instruments:
+        if symbol is not None and symbol not in exchange.instruments:
             hint = "add it with --instrument, or with the command add_instrument"
-            return _rejection(line, Reason.UNKNOWN_SYMBOL, f"there is no instrument {symbol[:24]!r}; {hint}")
-        return self.book(symbol, depth)
+            return [_rejection(line, Reason.UNKNOWN_SYMBOL, f"there is no instrument {symbol[:24]!r}; {hint}")]
+        if asset is not None and asset not in exchange.assets:
+            return [_rejection(line, Reason.UNKNOWN_ASSET, f"there is no asset {asset[:24]!r}; add it with add_asset")]
+        events = self._events(execute(exchange, timestamp=log_time)) if log_time > exchange.time else []
+        if op == "book":
+            return [*events, self.book(symbol, depth)]
+        records = exchange.positions(account, symbol) if op == "positions" else exchange.balances(account, asset)
+        return [*events, {op: [record_to_json(record) for record in records]}]
+
+
+def _timestamp(raw: msgspec.Raw) -> int:
+    """In nanoseconds, or 0 for none."""
+    if raw is _NULL:
+        return 0
+    if isinstance(text := value_of_field(raw), str) and not text.isdecimal():
+        with suppress(ValueError):
+            raw = msgspec.Raw(b"%d" % parse_time(text))
+    expected = 'whole nanoseconds since the epoch, or a time such as "2027-03-25T08:00:00Z"'
+    return _read("timestamp", _TIMESTAMP, raw, expected) or 0
 
 
 def book_of(exchange: Exchange, log_index: int, symbol: str, depth: int | None) -> Json:

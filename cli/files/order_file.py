@@ -106,7 +106,7 @@ async def _readable(file_descriptor: int) -> None:
         loop.remove_reader(file_descriptor)
 
 
-def read_command(line: Line) -> FileCommand:
+def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
     """The command on a line. A missing client order id is not added yet. Raises InvalidCommandError."""
     is_unnamed = False
 
@@ -115,7 +115,7 @@ def read_command(line: Line) -> FileCommand:
         is_unnamed = True
         return _UNNAMED
 
-    command = command_of(line, name, KeptConditions())
+    command = command_of(line, name, KeptConditions(), decimals)
     for order in getattr(command, "orders", (command,)):
         if mistake := mistaken_unit(getattr(order, "expire_time", None) or 0):
             raise InvalidCommandError(f"expire_time: {mistake}", "expire_time")
@@ -162,8 +162,10 @@ def _tell_notes(name: str, reader: OrderFileReader) -> None:
 class OrderFile:
     """The commands of a file in order, each with its id. They can be read once."""
 
-    def __init__(self, name: str, lines: Iterable[Line], rows: IO[bytes], *, batch: str = "") -> None:
-        """`rows` is an empty file that holds the commands until they are sent.
+    def __init__(
+        self, name: str, lines: Iterable[Line], rows: IO[bytes], *, batch: str = "", decimals: Decimals | None = None
+    ) -> None:
+        """`rows` is an empty file that holds the commands until they are sent. `decimals` know the contracts.
 
         Raises WrongUsageError if a line is not a command, or if the file as a whole has no orders.
         """
@@ -174,7 +176,7 @@ class OrderFile:
         faults: list[tuple[int, InvalidCommandError]] = []
         for line in lines:
             try:
-                command = read_command(line)
+                command = read_command(line, decimals)
             except InvalidCommandError as error:
                 faults.append((line.number, error))
                 continue

@@ -693,7 +693,12 @@ class RaftbookClient:
 
     async def instruments(self, *, include_ended: bool = False, **read: Unpack[ReadOptions]) -> Table[Instrument]:
         """Returns the instruments with their status. Ended ones without positions need `include_ended`."""
-        return documents_of(await self._read("/v1/instruments", read, all="true" if include_ended else None))
+        try:
+            return documents_of(await self._read("/v1/instruments", read, all="true" if include_ended else None))
+        except ProblemError as problem:
+            if problem.members.get("field") != "all":
+                raise
+        return await self.instruments(**read)  # A node of an earlier release has no instrument that has ended.
 
     async def schedule(self, symbol: str, **read: Unpack[ReadOptions]) -> Timetable:
         """Returns the schedule of an instrument, with its steps in the next seven days."""

@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from raftbook.config.toml_tables import Table, nearest, shortened
+from raftbook.config.toml_tables import Table, nearest, parse_toml, shortened
 from raftbook.engine.schedules import fault_of_schedule
 from raftbook.errors import ConfigError, InvalidCommandError
-from raftbook.json_format import command_from_fields
+from raftbook.json_format import Json, command_from_fields, command_to_json
 from raftbook.json_format.typed.iso_times import mistaken_unit, parse_time
 from raftbook.time_zones import warning_of_days, with_offsets
 from raftbook.vocabulary.commands import SetSchedule
@@ -21,7 +21,15 @@ from raftbook.vocabulary.records import Schedule
 KEYS: Final = tuple(name for name in Schedule._fields if name != "offsets")
 
 
-def schedule_of(table: Table, symbol: str) -> SetSchedule:
+def schedule_in_file(text: str, file: str) -> Json:
+    """The fields of `set_schedule` in a file, without the symbol. Raises ConfigError."""
+    fields = command_to_json(_schedule_of(Table(file, "key", parse_toml(text, file), {}), "any"))
+    if not fields.keys() & {*KEYS}:
+        raise ConfigError(f"{file}: there is no schedule in it; to remove one, use --remove")
+    return {key: fields[key] for key in KEYS if key in fields}
+
+
+def _schedule_of(table: Table, symbol: str) -> SetSchedule:
     """The command of a table that has only KEYS. It has no offsets yet. Raises ConfigError."""
     for key in table.values:
         if key not in KEYS:
@@ -61,7 +69,7 @@ def schedules_of(tables: Iterable[Table], instruments: Sequence[str]) -> tuple[S
                 raise ConfigError(f"{where}: {shortened(symbol)} is not one of the [[instruments]]; {hint}")
             if symbol in found:
                 raise ConfigError(f"{where}: {symbol} has a schedule already; give each instrument only one")
-            found[symbol] = _checked(schedule_of(table._replace(values=values), symbol), table)
+            found[symbol] = _checked(_schedule_of(table._replace(values=values), symbol), table)
     return tuple(found.values())
 
 

@@ -62,11 +62,15 @@ class Document(NamedTuple):
         return [Table(self.file, f"[[{name}]] no. {number}:", row, {}) for number, row in enumerate(rows, start=1)]
 
 
-def parse_document(text: str, *, file: str, environ: Mapping[str, str], known_tables: Sequence[str]) -> Document:
+def parse_toml(text: str, file: str) -> dict[str, object]:
     try:
-        tables = tomllib.loads(text.removeprefix("\ufeff"))  # The byte-order mark that Windows editors write.
+        return tomllib.loads(text.removeprefix("\ufeff"))  # The byte-order mark that Windows editors write.
     except (ValueError, RecursionError) as error:  # RecursionError: thousands of nested brackets.
         raise ConfigError(f"{file}: not valid TOML: {error}; correct the file") from error
+
+
+def parse_document(text: str, *, file: str, environ: Mapping[str, str], known_tables: Sequence[str]) -> Document:
+    tables = parse_toml(text, file)
     for name in tables:
         if name not in known_tables:
             raise ConfigError(f"{file}: there is no table {shortened(name)}; {nearest(name, known_tables)}")

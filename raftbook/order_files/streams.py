@@ -8,6 +8,7 @@ from typing import Final
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import Admit, command_from_json
+from raftbook.json_format.decimals import Decimals
 from raftbook.order_files.lines import Line
 from raftbook.order_files.reader import OrderFileReader
 from raftbook.vocabulary.commands import Command
@@ -25,8 +26,8 @@ def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[li
     yield reader.finish()
 
 
-def command_of(line: Line, name_it: Callable[[], str], admit: Admit) -> Command:
+def command_of(line: Line, name_it: Callable[[], str], admit: Admit, decimals: Decimals | None = None) -> Command:
     """The command on a line. `name_it` makes a missing client order id. Raises InvalidCommandError."""
     if line.text is None:
         raise InvalidCommandError(line.fault)
-    return command_from_json(line.text, generate_client_order_id=name_it, admit=admit)
+    return command_from_json(line.text, generate_client_order_id=name_it, admit=admit, decimals=decimals)

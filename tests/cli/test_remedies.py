@@ -92,12 +92,6 @@ def test_a_refusal_about_money_says_what_helps():
         assert (code, "`raftbook account unblock alice`" in remedy) == (1, True)
 
 
-def test_a_list_under_another_name_is_found():
-    result = CliRunner().invoke(app, ["instrument", "list"])
-    assert result.exit_code == 2
-    assert "no such command 'list'. Did you mean `raftbook instruments`?" in result.stderr
-
-
 def test_options_take_the_spellings_of_files(run):
     words = ("--side", "B", "--type", "LMT", "--tif", "GTC", "--price", "$100.25", "--quantity", "1,500")
     result = run("submit", "--symbol", "ACME", *words)

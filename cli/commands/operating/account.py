@@ -15,14 +15,15 @@ from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.display.output import print_json, print_result, wants_table
 from cli.display.render import account_table
 from cli.display.tables import Column, FittingTable, Json, utc_time
-from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
+from cli.display.venue import ACCOUNTS
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.vocabulary.commands import CreateKey, SetAccountStatus, SetCredit
 from raftbook.vocabulary.types import KEY_ID_PATTERN, AccountStatus, Reason, Role
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
-app = typer.Typer(help="Manage API keys, block accounts, and give them credit.", no_args_is_help=True)
+app = typer.Typer(help="List accounts, manage their API keys, block them, and give them credit.", no_args_is_help=True)
 
 KEY_ID_BYTES: Final = 8
 SECRET_BYTES: Final = 32
@@ -157,14 +158,33 @@ def _moment(timestamp: int | None) -> str:
 
 @app.command("list")
 @options.grouped
-def list_(*, read: options.Read, access: Access, output: options.Output = None) -> None:
-    """Lists the API keys, including revoked ones."""
-    keys = talk(access, lambda client: client.keys(**read._asdict()))
+def list_(
+    *,
+    only_accounts: bool = options.flag("--accounts", "List only the accounts, also as JSON."),
+    read: options.Read,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Lists the accounts with what they have, and the API keys, including revoked ones.
+
+    As JSON, it lists the keys, or with --accounts the accounts.
+    """
 
     def style(key: Json) -> str:
         return "dim" if key.get("revoked_at") is not None else ""
 
-    print_result(keys, output, lambda keys: FittingTable("API keys", KEYS, keys, style))
+    if only_accounts or wants_table(output):
+        try:
+            accounts = talk(access, lambda client: client.accounts(**read._asdict()))
+        except ProblemError as problem:
+            if only_accounts or problem.code != "no_such_endpoint":
+                raise
+            tell("this node runs an older release, which lists only keys")
+        else:
+            print_result(accounts, output, lambda rows: FittingTable("accounts", ACCOUNTS, rows))
+    if not only_accounts:
+        keys = talk(access, lambda client: client.keys(**read._asdict()))
+        print_result(keys, output, lambda keys: FittingTable("API keys", KEYS, keys, style))
 
 
 @app.command()

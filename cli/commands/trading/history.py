@@ -203,7 +203,7 @@ async def _pages(client: Any, what: str, account: str | None, **conditions: obje
     is_of_fees = (
         what == "transfers"
         and account is not None
-        and any(instrument.get("fee_account") == account for instrument in await client.instruments())
+        and any(one.get("fee_account") == account for one in await client.instruments(include_ended=True))
     )
     async for page in client.history("ledger" if is_of_fees else what, account=account, **conditions):
         if is_of_fees:

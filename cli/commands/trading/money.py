@@ -1,4 +1,4 @@
-"""`raftbook balances`, `deposit`, `withdraw`, `transfer` and `asset …`."""
+"""`raftbook balances`, `positions`, `money`, `deposit`, `withdraw`, `transfer` and `asset …`."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from cli.common.diagnosis import of_account
 from cli.common.submission import submits
 from cli.display.output import print_result
 from cli.display.render import ASSETS, BALANCES
-from cli.display.spreadsheet import BALANCE_COLUMNS, print_rows
+from cli.display.spreadsheet import BALANCE_COLUMNS, MONEY_COLUMNS, POSITION_COLUMNS, print_rows
 from cli.display.tables import FittingTable
+from cli.display.venue import MONEY, POSITIONS
 from raftbook.vocabulary.commands import AddAsset, Deposit, Transfer, Withdraw
 
 app = typer.Typer()
@@ -45,6 +46,32 @@ def balances(
     )
     table = partial(FittingTable, "balances", BALANCES)
     print_result(found, output, table, partial(print_rows, BALANCE_COLUMNS))
+
+
+@app.command()
+@options.grouped
+def positions(
+    *,
+    account: str | None = options.text("--account", "ACCOUNT", "Only positions of this account."),
+    symbol: options.SymbolFilter = None,
+    read: options.Read,
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Lists the positions in contracts, with their value and profit at the last trade."""
+    found = talk(
+        access,
+        lambda client: of_account(client, account, client.positions(account=account, symbol=symbol, **read._asdict())),
+    )
+    print_result(found, output, partial(FittingTable, "positions", POSITIONS), partial(print_rows, POSITION_COLUMNS))
+
+
+@app.command()
+@options.grouped
+def money(*, read: options.Read, access: Access, output: options.OutputOrCsv = None) -> None:
+    """Shows for each asset what has come in, and how much of it is in balances and in collateral."""
+    found = talk(access, lambda client: client.money(**read._asdict()))
+    print_result(found, output, partial(FittingTable, "money", MONEY), partial(print_rows, MONEY_COLUMNS))
 
 
 submits(

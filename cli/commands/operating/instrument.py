@@ -1,0 +1,304 @@
+"""`raftbook instrument …`: what an operator does with instruments, from listing one to settling it."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from cli.commands.trading.market import instruments
+from cli.common import completion, options
+from cli.common.access import Access, talk
+from cli.common.submission import submit_and_report, submit_each, submits, with_plain_numbers
+from cli.display.errors import ExitCode, WrongUsageError, option_of, tell
+from cli.display.output import print_result
+from cli.display.tables import FittingTable, Json
+from cli.display.venue import ATTENTION, moment, needs_of, payout_words, timetable_view
+from raftbook.errors import ConfigError
+from raftbook.vocabulary.commands import AddInstrument, ClearBook, SetFees, SetLimits, SetStatus, Settle, Uncross
+from raftbook.vocabulary.types import TradingStatus
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+
+app = typer.Typer(help="Add instruments, and manage their schedules, status, limits and fees.", no_args_is_help=True)
+
+Limits = Annotated[
+    Any,
+    options.fields_of_command(
+        AddInstrument,
+        without=("symbol", "price_decimals", "quantity_decimals", "tick_size", "lot_size"),
+        max_open_orders="How many open orders an account may have.",
+        self_trade_prevention="The mode of orders that do not set one. Default: none.",
+    ),
+]
+Fees = Annotated[
+    Any,
+    options.fields_of_command(
+        SetFees,
+        "symbol",
+        maker_fee="The fee of an order in the book. If it is negative, the order gets it.",
+        taker_fee="The fee of an order that trades with one in the book.",
+        account="Only for this account; without fees, it pays the usual ones again.",
+    ),
+]
+Result = Annotated[Any, options.fields_of_command(Settle, "symbol")]
+_SYMBOLS: Final = typer.Argument(metavar="SYMBOL...", autocompletion=completion.symbols, help="The instruments.")
+Yes = Annotated[bool, typer.Option("--yes", help="At a terminal, do not ask for the symbol to be typed.")]
+
+app.command("list")(instruments)
+
+
+@app.command()
+@options.grouped
+def attention(*, read: options.Read, access: Access, output: options.Output = None) -> None:
+    """Lists what waits for an operator: halts, volatility auctions, contracts to settle, and old schedules."""
+
+    async def find(client: RaftbookClient) -> list[Json]:
+        listed = await client.instruments(**read._asdict())
+        return [need for instrument in listed for need in needs_of(instrument, client.log_time_now)]
+
+    found = talk(access, find)
+    print_result(found, output, partial(FittingTable, None, ATTENTION) if found else lambda _: "Nothing waits for you.")
+
+
+@app.command()
+@options.grouped
+def add(
+    *,
+    spec: AddInstrument = typer.Argument(
+        parser=options.instrument_spec,
+        metavar="SPEC",
+        help="ACME,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1,…",
+    ),
+    limits: Limits,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Adds an instrument on all nodes. Limits can be part of SPEC or given as options.
+
+    With --floor-price, --cap-price and --quote-asset, it is a contract.
+    """
+    from raftbook.json_format import command_to_json
+
+    fields = command_to_json(spec)
+    for name, value in limits.items():
+        if value is not None and name in fields:
+            raise WrongUsageError(f"{name} is given twice; leave out {option_of(name)}")
+    submit_and_report(AddInstrument, {**limits, **fields}, access=access, output=output)
+
+
+@app.command()
+@options.grouped
+def fees(*, new: Fees, access: Access, output: options.Output = None) -> None:
+    """Changes the fees of an instrument whose orders are backed by money. Open orders keep their fees."""
+    given = [fee for fee in (new["maker_fee"], new["taker_fee"]) if fee is not None]
+    if len(given) == 1 or (not given and new["account"] is None):
+        raise WrongUsageError("give both --maker and --taker, such as --maker 0.05 --taker 0.1")
+    submit_and_report(SetFees, new, access=access, output=output)
+
+
+submits(
+    app,
+    "limits symbol",
+    SetLimits,
+    "Changes the given limits of an instrument. 0 removes a limit. Open orders stay.",
+    max_open_orders="How many open orders an account may have.",
+)
+submits(app, "clear symbol", ClearBook, "Cancels all orders of an instrument, of all accounts. Its status stays.")
+
+
+# ---------------------------------------------------------------- the status
+
+
+@app.command()
+@options.grouped
+def status(
+    *,
+    symbol: options.Symbol,
+    new_status: str = options.choice_argument(
+        "STATUS",
+        [status.label for status in TradingStatus],
+        "trading; auction: orders collect until the uncross; halted: only cancels; closed: no orders; "
+        "ended: all orders are canceled, and it never trades again.",
+    ),
+    yes: Yes = False,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Changes the trading status of an instrument. Changing it from auction to trading ends the auction."""
+    if new_status == TradingStatus.ENDED.label and not yes and _is_at_terminal():
+        _confirm(symbol, f"This cancels all orders of {symbol}, and it never trades again.")
+    submit_and_report(SetStatus, {"symbol": symbol, "status": new_status}, access=access, output=output)
+
+
+submits(
+    app,
+    "uncross symbol",
+    Uncross,
+    "Ends an auction: all orders that match trade at one price.",
+    status="The trading status after the auction. Default: trading.",
+)
+
+
+@app.command()
+@options.grouped
+def halt(
+    *,
+    symbols: Annotated[list[str] | None, _SYMBOLS] = None,
+    everything: bool = options.flag("--all", "Halt each instrument that is open, or that its schedule will open."),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Halts instruments until you resume them. Their orders stay, and can be canceled."""
+    named = _named(symbols, everything, access, _can_trade)
+    submit_each([{"op": "set_status", "symbol": symbol, "status": "halted"} for symbol in named], access, output)
+
+
+def _can_trade(instrument: Json) -> bool:
+    """One that was closed by hand stays closed. Otherwise `resume --all` would open it."""
+    if instrument["status"] == "closed":
+        return "phases" in instrument.get("schedule", {})
+    return instrument["status"] in ("trading", "auction")
+
+
+@app.command()
+@options.grouped
+def resume(
+    *,
+    symbols: Annotated[list[str] | None, _SYMBOLS] = None,
+    everything: bool = options.flag("--all", "Resume each instrument that is halted."),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Ends halts. An instrument gets the status that its schedule has for this moment, or else it trades."""
+    found = _timetables(_named(symbols, everything, access, lambda one: one["status"] == "halted"), access)
+    for one in found:
+        if one["status"] != "halted":
+            tell(f"{one['symbol']} is not halted, its status is {one['status']}; nothing was changed")
+            raise typer.Exit(ExitCode.FAILED)
+    commands = [{"op": "set_status", "symbol": one["symbol"], "status": one.get("phase", "trading")} for one in found]
+    submit_each(commands, access, output)
+
+
+def _named(symbols: list[str] | None, everything: bool, access: Access, fits: Callable[[Json], bool]) -> list[str]:
+    """The symbols, or with --all those of the instruments that fit."""
+    if bool(symbols) == everything:
+        raise WrongUsageError("give either symbols or --all")
+    if symbols:
+        return symbols
+    listed = talk(access, lambda client: client.instruments(consistency="linearizable"))
+    named = [instrument["symbol"] for instrument in listed if fits(instrument)]
+    if not named:
+        tell("no instrument needs this; nothing was changed")
+    return named
+
+
+# ---------------------------------------------------------------- schedules
+
+
+@app.command()
+@options.grouped
+def schedule(
+    *,
+    symbols: Annotated[list[str], _SYMBOLS],
+    file: str | None = options.text("--file", "FILE", "Replace the whole schedule with the one in this TOML file."),
+    end_time: int | None = options.text(
+        "--end-time",
+        "TIME",
+        "End the instruments at this time, such as 2027-05-01T00:00:00Z. The rest of the schedule stays.",
+        parser=options.moment,
+    ),
+    remove: bool = options.flag("--remove", "Remove the schedule, also its end time. The status stays."),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Shows the schedules of instruments with their next steps, or changes them.
+
+    The file can have time_zone, days, holidays, phases, volatility_auction_s and end_time.
+    """
+    if remove and (file, end_time) != (None, None):
+        raise WrongUsageError("--remove goes with neither --file nor --end-time; leave one of them out")
+    if not remove and (file, end_time) == (None, None):
+        for timetable in _timetables(symbols, access, is_latest=False):
+            print_result(timetable, output, timetable_view)
+        return
+    new = {} if file is None else _schedule_in(file)
+    if end_time is not None:
+        if "end_time" in new:
+            raise WrongUsageError(f"{file} has an end_time too; remove it there, or leave out --end-time")
+        new["end_time"] = end_time
+    before = {one["symbol"]: one.get("schedule", {}) for one in _timetables(symbols, access)}
+    keeps_rest = file is None and not remove
+    # Without offsets, the node adds those of the next ten years.
+    commands = [
+        {"op": "set_schedule", "symbol": symbol, **(old if keeps_rest else {}), **new, "offsets": None}
+        for symbol, old in before.items()
+    ]
+    submit_each(commands, access, output)
+    for symbol, old in before.items():
+        if "end_time" in old and "end_time" not in new:
+            tell(f"warning: {symbol} no longer ends at {moment(old['end_time'])} UTC; --end-time sets an end again")
+
+
+def _timetables(symbols: Sequence[str], access: Access, *, is_latest: bool = True) -> list[Json]:
+    """Fails if a symbol is unknown, before anything has changed."""
+    fresh = options.Read("linearizable" if is_latest else None)._asdict()
+
+    async def read(client: RaftbookClient) -> list[Json]:
+        return [await client.schedule(symbol, **fresh) for symbol in dict.fromkeys(symbols)]
+
+    return talk(access, read)
+
+
+def _schedule_in(file: str) -> dict[str, object]:
+    """The fields of the schedule in a file."""
+    from raftbook.config.cluster_file import read_text
+    from raftbook.config.schedules import schedule_in_file
+
+    try:
+        return schedule_in_file(read_text(Path(file), file), file)
+    except ConfigError as error:
+        raise WrongUsageError(str(error)) from error
+
+
+# ---------------------------------------------------------------- what cannot be undone
+
+
+@app.command()
+@options.grouped
+def settle(
+    *,
+    result: Result,
+    dry_run: bool = options.flag("--dry-run", "Change nothing. Show what longs and shorts would get."),
+    yes: Yes = False,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Settles a contract that has stopped trading, and so pays its holders. This cannot be undone.
+
+    For a question from 0 to 1, YES is --price 1, and NO is --price 0. To void it, use a price between them.
+    """
+    if dry_run or (not yes and _is_at_terminal()):
+        price = with_plain_numbers(result, access)["price"]
+        payout = talk(access, lambda client: client.payout(result["symbol"], price))
+        if dry_run:
+            print_result(payout, output, payout_words)
+            return
+        _confirm(result["symbol"], f"{payout_words(payout)}.")
+    submit_and_report(Settle, result, access=access, output=output)
+
+
+def _is_at_terminal() -> bool:
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def _confirm(symbol: str, consequence: str) -> None:
+    print(f"{consequence}\nThis cannot be undone. To go on, type {symbol}: ", end="", file=sys.stderr, flush=True)
+    if sys.stdin.readline().strip() != symbol:
+        tell(f"that is not {symbol}; nothing was changed")
+        raise typer.Exit(ExitCode.FAILED)

@@ -1,0 +1,126 @@
+"""Schedules, contracts and accounts as tables and sentences, made from the documents that nodes return. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Final
+
+from cli.display.tables import Column, FittingTable, Json, utc_time
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, SECOND_NS
+
+if TYPE_CHECKING:
+    from rich.console import Group
+
+_YEAR_NS: Final = 366 * DAY_NS
+
+
+def moment(timestamp: int) -> str:
+    return utc_time(timestamp)[:19]
+
+
+def _local_time(step: Json) -> str:
+    from datetime import datetime
+
+    return f"{datetime.fromisoformat(step['local_time']):%a %Y-%m-%d %H:%M:%S}"
+
+
+def _listed(rows: Iterable[Json], number: str, name: str) -> str:
+    """`5.00 USD, 2 ACME`, without what is zero."""
+    return ", ".join(f"{row[number]} {row[name]}" for row in rows if row[number].strip("0."))
+
+
+POSITIONS: Final = (
+    Column("account", "account"),
+    Column("symbol", "symbol"),
+    Column("quantity", "quantity", right=True),
+    Column("paid", "paid", right=True, rank=3),
+    Column("value", "value", right=True, rank=2),
+    Column("profit", "profit", right=True, rank=1),
+)
+MONEY: Final = (
+    Column("asset", "asset"),
+    Column("deposits less withdrawals", "net_deposits", right=True),
+    Column("balances", "balances", right=True),
+    Column("collateral", "collateral", right=True, rank=1),
+    Column("credit limits", "credit_limits", right=True, rank=3),
+    Column("in fee accounts", "fee_balances", right=True, rank=2),
+    Column("shard", "shard", rare=True),
+)
+ACCOUNTS: Final = (
+    Column("account", "account"),
+    Column("status", "status"),
+    Column("balances", lambda row: _listed(row["balances"], "balance", "asset"), rank=1, wrapped=True),
+    Column("credit", lambda row: _listed(row["balances"], "credit_limit", "asset"), rank=4, rare=True, wrapped=True),
+    Column("positions", lambda row: _listed(row["positions"], "quantity", "symbol"), rank=2, rare=True, wrapped=True),
+    Column("open orders", "open_orders", right=True, rank=3),
+    Column("keys", lambda row: str(len(row["key_ids"])), right=True, rank=5),
+    Column("shard", "shard", rare=True),
+)
+ATTENTION: Final = (Column("symbol", "symbol"), Column("what to do", "detail", wrapped=True))
+_STEPS: Final = (
+    Column("local time", _local_time),
+    Column("UTC", lambda step: moment(step["time"]), rank=1),
+    Column("status", "status"),
+)
+
+
+def schedule_words(schedule: Json) -> str:
+    """`09:00 trading, 17:30 closed (Europe/Berlin); on mon, tue; …`. Empty if it has none of these fields."""
+    phases = ", ".join(
+        f"{phase['at']} {phase['status']}" + (f" every {phase['every_s']} s" if phase.get("every_s") else "")
+        for phase in schedule.get("phases", ())
+    )
+    zone = schedule.get("time_zone", "UTC")
+    parts = [f"{phases} ({zone})"] if phases else [f"time zone {zone}"] if "time_zone" in schedule else []
+    if "days" in schedule:
+        parts.append(f"on {', '.join(schedule['days'])}")
+    if "holidays" in schedule:
+        parts.append(f"not on {', '.join(schedule['holidays'])}")
+    if "volatility_auction_s" in schedule:
+        parts.append(f"volatility auctions last {schedule['volatility_auction_s']} s")
+    if "end_time" in schedule:
+        parts.append(f"ends at {moment(schedule['end_time'])} UTC")
+    return "; ".join(parts)
+
+
+def timetable_view(timetable: Json) -> Group:
+    from rich.console import Group
+    from rich.text import Text
+
+    words = schedule_words(timetable.get("schedule", {})) or "no schedule"
+    steps = [FittingTable("the next seven days", _STEPS, timetable["steps"])] if timetable["steps"] else []
+    return Group(Text(f"{timetable['symbol']}, {timetable['status']}: {words}"), *steps)
+
+
+def payout_words(payout: Json) -> str:
+    asset = payout["asset"]
+    return (
+        f"{payout['symbol']} at {payout['price']}: longs get {payout['long_amount']} {asset} "
+        f"({payout['long_per_unit']} for each unit), and shorts {payout['short_amount']} {asset} "
+        f"({payout['short_per_unit']} for each unit); accounts to pay: {payout['position_count']:,}"
+    )
+
+
+def needs_of(instrument: Json, now_ns: int) -> Iterator[Json]:
+    """What the instrument waits for an operator to do."""
+    symbol, status, schedule = instrument["symbol"], instrument["status"], instrument.get("schedule", {})
+    offsets, until_ns = schedule.get("offsets", ()), min(now_ns + _YEAR_NS, schedule.get("end_time", MAX_INTEGER))
+    needs = {
+        "halted": (status == "halted", f"it is halted; to let it trade, run `raftbook instrument resume {symbol}`"),
+        "volatility_auction": (
+            "volatility_auction_since" in instrument and not schedule.keys() & {"volatility_auction_s", "phases"},
+            f"its volatility auction has no end of its own; run `raftbook instrument uncross {symbol}`",
+        ),
+        "not_settled": (
+            status == "ended" and "cap_price" in instrument and "settlement_price" not in instrument,
+            f"it has ended; run `raftbook instrument settle {symbol} --price PRICE`",
+        ),
+        # A zone without summer time has one offset, or two if a law changes it. Its last one is right for ever.
+        "offsets_run_out": (
+            status != "ended" and len(offsets) > 2 and offsets[-1]["from_s"] * SECOND_NS < until_ns,
+            "the offsets of its time zone run out within a year; enter its schedule again",
+        ),
+    }
+    for reason, (applies, detail) in needs.items():
+        if applies:
+            yield {"symbol": symbol, "reason": reason, "detail": detail}
