@@ -109,6 +109,8 @@ nav:
       - order-semantics.md
       - money.md
       - linked-orders.md
+      - schedules.md
+      - contracts.md
       - history.md
       - python-client.md
       - page.md
