@@ -28,7 +28,7 @@ def test_the_offsets_are_those_of_the_zone_for_ten_years(name, year):
 
 
 def test_offsets_that_are_given_stay():
-    command = SetSchedule("ACME", "Nowhere", offsets=(Offset(0, 60),))
+    command = SetSchedule("ACME", "Asia/Tokyo", offsets=(Offset(0, 60),))
     assert with_offsets(command, 0) == command
 
 

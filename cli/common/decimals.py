@@ -11,8 +11,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cli.common.access import Access, talk
-from cli.display.errors import sentence_of, tell
-from raftbook.errors import ProblemError, UnreachableError
+from cli.display.errors import sentence_of
+from raftbook.errors import InvalidCommandError, ProblemError, UnreachableError
 from raftbook.json_format.decimals import Decimals, Pair
 
 if TYPE_CHECKING:
@@ -23,10 +23,14 @@ _AnswerT = TypeVar("_AnswerT")
 _NOT_ABOVE_ZERO: Final = re.compile(r"-[0-9].*|0[0.]*([eE].*)?")
 
 
-def _has_low_price(order: object) -> bool:
-    return isinstance(order, Mapping) and any(
-        _NOT_ABOVE_ZERO.fullmatch(str(order.get(name))) for name in ("price", "stop_price")
-    )
+def _low_price(command: Mapping[str, object]) -> tuple[str, object] | None:
+    """The field and the value of its first price of zero or less, also in the orders of a list."""
+    orders = command.get("orders")
+    for order in (command, *(orders if isinstance(orders, list) else ())):
+        for field in ("price", "stop_price") if isinstance(order, Mapping) else ():
+            if _NOT_ABOVE_ZERO.fullmatch(str(order.get(field))):
+                return field, order[field]
+    return None
 
 
 class NodeDecimals(Decimals):
@@ -37,18 +41,24 @@ class NodeDecimals(Decimals):
 
     def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
         """Only a price of zero or less makes it ask. For a replace without a symbol, the node has the last word."""
-        orders = command.get("orders")
-        if not any(map(_has_low_price, [command, *(orders if isinstance(orders, list) else ())])):
+        if (low := _low_price(command)) is None:
             return False
-        return self._has_contracts and (command.get("symbol") is None or super().may_be_for_contract(command))
+        if self._silence is not None:
+            field, value = low
+            only = "only a contract allows that, and no node says whether this is one"
+            raise InvalidCommandError(f'{field}: "{value}" is not above zero; {only}: {self._silence}', field)
+        if command.get("symbol") is None:
+            return any(map(self._is_contract, self._instruments))
+        return super().may_be_for_contract(command)
 
     @cached_property
-    def _has_contracts(self) -> bool:
+    def _silence(self) -> str | None:
+        """Why no node tells the instruments. A file of many lines asks only once."""
         try:
-            return any(map(self._is_contract, self._instruments))
+            self._symbols()
         except UnreachableError as error:
-            tell(f"cannot ask whether this is a contract, whose price may be zero or less: {sentence_of(error)}")
-            return False
+            return sentence_of(error)
+        return None
 
     def _is_contract(self, symbol: str) -> bool | None:
         found = self._instruments.get(symbol)

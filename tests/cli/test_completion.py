@@ -33,7 +33,7 @@ class TestWords:
             (("submit", "--side"), ["buy", "sell"]),
             (("orders", "--status"), [*(member.label for member in OrderStatus), "all"]),
             (("instrument", "status", "ACME"), [member.label for member in TradingStatus]),
-            (("instrument", "uncross", "ACME", "--then"), ["trading", "closed"]),
+            (("instrument", "uncross", "ACME", "--then"), ["trading", "closed", "auction"]),
             (("orders", "--output"), ["table", "json", "csv"]),
             (("orders", "--consistency"), ["local", "linearizable"]),
         ],
@@ -45,7 +45,7 @@ class TestWords:
 
     def test_of_commands(self):
         assert offered("instr") == ["instruments", "instrument"]
-        assert offered("instrument", "") == ["add", "fees", "status", "uncross"]
+        assert offered("instrument", "s") == ["status", "schedule", "settle"]
 
 
 class TestConfigurations:

@@ -203,8 +203,8 @@ class TestWrongUsage:
                 ("instrument", "add", "ACME,price_decimals=2,quantity_decimals=0", "--max-open-orders", "0"),
                 ["--max-open-orders", "1 or more"],
             ),
-            (("instrument", "status", "ACME", "shut"), ["trading, halted, closed or auction"]),
-            (("instrument", "uncross", "ACME", "--then", "halted"), ["trading or closed"]),
+            (("instrument", "status", "ACME", "shut"), ["trading, halted, closed, auction or ended"]),
+            (("instrument", "uncross", "ACME", "--then", "halted"), ["trading, closed or auction"]),
             (("instrument", "uncross"), ["SYMBOL"]),
             (
                 ("cluster", "add-node", "n4", "--peer-address", "n4:71010", "--api-address", "n4:8101"),
