@@ -101,6 +101,8 @@ nav:
       - sandbox.md
       - in-memory.md
       - quick-start.md
+      - prediction-market.md
+      - power.md
       - three-machines.md
       - group.md
       - concepts.md
@@ -131,6 +133,7 @@ nav:
           - binance/cryptofeed.md
   - Operate:
       - operating/index.md
+      - operating/daily-work.md
       - operating/members.md
       - operating/rolling-upgrade.md
       - operating/replacing-a-machine.md

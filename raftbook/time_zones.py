@@ -29,7 +29,9 @@ def with_offsets(command: Command, now_ns: int) -> Command:
     name = str(command.time_zone)
     if name not in _zones():
         same_city = [zone for zone in sorted(_zones()) if zone.lower().endswith(f"/{name.lower()}")]
-        hint = "".join(f"; did you mean {near}?" for near in same_city[:1] or get_close_matches(name, _zones(), n=1))
+        # Only places: a similar abbreviation is another zone, such as EST for CEST.
+        similar = same_city[:1] or get_close_matches(name, [zone for zone in _zones() if "/" in zone], n=1)
+        hint = "".join(f"; did you mean {near}?" for near in similar)
         raise InvalidCommandError(
             f'time_zone: unknown zone {name!r}; expected an IANA name, such as "Europe/Berlin"{hint}', "time_zone"
         )

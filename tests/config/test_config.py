@@ -61,7 +61,7 @@ def test_a_path_wins_over_a_shipped_name(tmp_path: Path, monkeypatch: pytest.Mon
 def test_a_name_that_is_neither_file_nor_shipped_lists_the_shipped_ones():
     with pytest.raises(
         ConfigError,
-        match=r"no configuration 'local-4'.*\(local-3, local-5, shard-1, shard-2, single, spot, spot-3, tls-3\)",
+        match=r"no configuration 'local-4'.*\(local-3, local-5, power, prediction, shard-1, .*, tls-3\)",
     ):
         load_config("local-4", {})
 

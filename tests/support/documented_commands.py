@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103, 9101, 9102, 9103)
-SHIPPED: Final = ("local-3", "spot", "tls-3")
+SHIPPED: Final = ("local-3", "power", "prediction", "spot", "tls-3")
 BLOCK_TIMEOUT_S: Final = 60.0
 SMALL_RESERVE_BYTES: Final = 1 << 20
 

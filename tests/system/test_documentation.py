@@ -21,6 +21,8 @@ PAGES = {
     ("docs/money.md", "docs/binance/index.md", "docs/linked-orders.md"): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/group.md",): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/schedules.md", "docs/contracts.md"): "curl -sf http://127.0.0.1:8101/readyz",
+    ("docs/prediction-market.md", "docs/operating/daily-work.md"): "curl -sf http://127.0.0.1:8101/readyz",
+    ("docs/power.md",): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/sandbox.md",): "curl -sf http://127.0.0.1:8101/readyz",
 }
 """Those of one row are read one after the other, by the same reader. The command succeeds when the nodes are ready."""
