@@ -58,7 +58,6 @@ from raftbook.vocabulary.codes import (
     UNTRIGGERED,
 )
 from raftbook.vocabulary.command_bytes import (
-    decode_of_session,
     encode_logged,
     fault_of_form,
     field_count,
@@ -446,14 +445,8 @@ class Exchange(State):
             return self._execute_object(command)
         if self.feature_level < SESSIONS_LEVEL:
             return self._execute_object(UNKNOWN_TYPE)
-        return self._execute_for_session(encode_logged(command))
-
-    def _execute_for_session(self, raw: bytes) -> Order | bytes | None:
-        command = decode_of_session(raw)
-        if isinstance(command, Malformed):
-            self._execute_malformed(command)
-            return None
-        return execute_for_session(self, self.sessions, command)
+        raw = encode_logged(command)
+        return execute_for_session(self, self.sessions, raw, 0, len(raw))
 
     def _execute_object(self, command: Command) -> Order | bytes | None:
         command = fault_of_form(type(command), field_count(command), self.feature_level) or converted(command)
@@ -472,7 +465,7 @@ class Exchange(State):
         if number == REPLACE_ORDER:
             return replace_order(self, request)
         if self.feature_level >= SESSIONS_LEVEL and is_of_session(request.raw, request.begin, request.end):
-            return self._execute_for_session(request.raw[request.begin : request.end])
+            return execute_for_session(self, self.sessions, request.raw, request.begin, request.end)
         command = request.command()
         if self.feature_level < VENUE_LEVEL and getattr(command, "status", None) is TradingStatus.ENDED:
             command = Malformed(no_word("status"))  # It came as an object.

@@ -36,6 +36,7 @@ from raftbook.vocabulary.codes import (
     SESSION_FORGOTTEN,
     SESSION_REJECTED,
 )
+from raftbook.vocabulary.command_bytes import decode_of_session
 from raftbook.vocabulary.commands import (
     NOT_OF_SESSION,
     CancelAll,
@@ -51,32 +52,34 @@ from raftbook.vocabulary.event_bytes import array_head, order_names
 from raftbook.vocabulary.types import Reason, SessionAction
 
 if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.sessions.request import RequestOfSession
     from raftbook.engine.sessions.session import Session
     from raftbook.engine.sessions.table import Sessions
     from raftbook.engine.state.request import Request
     from raftbook.engine.state.state import State
-    from raftbook.vocabulary.commands import SessionCommand, SessionMark
+    from raftbook.vocabulary.commands import SessionMark
 
 _NAME_IN_USE: Final = "this session has used the name before; give each request a name of its own"
 _NO_SUCH_ORDER: Final = "this session has no such order; name one of its own by its current or its first name"
 _NO_ORDERS: Final = array_head(0)
 
 
-def execute_for_session(state: State, sessions: Sessions, command: SessionCommand) -> Order | bytes | None:
-    """Returns what the command of a request returns."""
-    if isinstance(command, SessionLogon):
+def execute_for_session(state: State, sessions: Sessions, raw: bytes, begin: i64, end: i64) -> Order | bytes | None:
+    """For a command that `is_of_session`. Returns what the command of a request returns."""
+    if sessions.request.read(raw, begin, end):
+        return _request(state, sessions, sessions.request)
+    command = decode_of_session(raw[begin:end])
+    assert not isinstance(command, SessionRequest), f"a valid request was refused: {command}"
+    if isinstance(command, Malformed):
+        _refuse_malformed(state, command)
+    elif isinstance(command, SessionLogon):
         _logon(state, sessions, command)
-        return None
-    if isinstance(command, SessionControl):
+    elif isinstance(command, SessionControl):
         _control(state, sessions, command)
+    elif (session := _connected(state, sessions, command.session_id, command.connection)) is None:
         return None
-    session = sessions.get(command.session_id)
-    if session is None:
-        _reject(state, Reason.UNKNOWN_SESSION)
-    elif session.connected_at is None or session.connection != command.connection:
-        _reject(state, Reason.STALE_CONNECTION)
-    elif isinstance(command, SessionRequest):
-        return _request(state, sessions, session, command)
     elif isinstance(command, SessionRefusal):
         session.next_incoming = max(session.next_incoming, command.next_incoming)
         sessions.add_note(state.journal, session, command.note)
@@ -86,6 +89,17 @@ def execute_for_session(state: State, sessions: Sessions, command: SessionComman
     else:
         _mark(state, session, command)
     return None
+
+
+def _connected(state: State, sessions: Sessions, session_id: int, connection: int) -> Session | None:
+    """The session, if it has this connection. Otherwise the command is rejected."""
+    session = sessions.by_id.get(session_id)
+    if session is None:
+        _reject(state, Reason.UNKNOWN_SESSION)
+    elif session.connected_at is None or session.connection != connection:
+        _reject(state, Reason.STALE_CONNECTION)
+        return None
+    return session
 
 
 def forget_idle_sessions(state: State, sessions: Sessions) -> None:
@@ -211,24 +225,29 @@ def _forget(state: State, sessions: Sessions, session: Session) -> None:
 # Requests.
 
 
-def _request(state: State, sessions: Sessions, session: Session, command: SessionRequest) -> Order | bytes | None:
+def _request(state: State, sessions: Sessions, command: RequestOfSession) -> Order | bytes | None:
     """It costs what its command costs, and O(sessions of the account) for each report."""
-    if command.next_incoming <= session.next_incoming:
+    session = _connected(state, sessions, command.session_id, command.connection)
+    if session is None:
+        return None
+    next_incoming: int = command.next_incoming
+    if next_incoming <= session.next_incoming:
         _reject(state, Reason.WRONG_NUMBER)
         return None
-    session.next_incoming = command.next_incoming
-    sessions.begin_request(session, command.command, command.name, command.canceled_before or 0)
+    session.next_incoming = next_incoming
+    sessions.asker = session
     named = _carry_out(state, sessions, session, command)
-    sessions.end_request()
+    sessions.asker = None
+    sessions.to_rename = NONE
     return named
 
 
-def _carry_out(state: State, sessions: Sessions, session: Session, command: SessionRequest) -> Order | bytes | None:
-    request, raw = state.request, command.command
+def _carry_out(state: State, sessions: Sessions, session: Session, command: RequestOfSession) -> Order | bytes | None:
+    request = state.request
     try:
-        number = request.read(raw, 0, len(raw), None)
+        number = request.read(command.raw, command.begin, command.end, None)
     except (ValueError, IndexError):
-        fault = decode_command(raw, state.feature_level)
+        fault = decode_command(command.command, state.feature_level)
         assert isinstance(fault, Malformed), f"a valid command was refused: {fault}"
         _refuse_malformed(state, fault)
         return None
@@ -294,7 +313,7 @@ def _new_list(state: State, session: Session, command: NewList) -> bytes:
 
 
 def _change_order(
-    state: State, sessions: Sessions, session: Session, command: SessionRequest, is_cancel: bool
+    state: State, sessions: Sessions, session: Session, command: RequestOfSession, is_cancel: bool
 ) -> Order | bytes | None:
     request = state.request
     kind = CANCEL_REJECTED if is_cancel else REPLACE_REJECTED
@@ -304,7 +323,7 @@ def _change_order(
     if known is None:
         return refuse_change(state, kind, Reason.UNKNOWN_ORDER, None, _NO_SUCH_ORDER)
     if isinstance(known, Order):
-        field = _other_field(command, known)
+        field = _other_field(command.terms, known)
         if field is not None:
             detail = f"the order has another {field}, which cannot change; cancel it, and enter a new one"
             return refuse_change(state, kind, Reason.INVALID_ORDER, known, detail)

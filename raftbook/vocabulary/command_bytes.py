@@ -13,7 +13,7 @@ from typing import Any, Final, cast, final
 from librt.strings import BytesWriter
 from mypy_extensions import i64
 
-from raftbook.vocabulary.cbor import ARRAY, UNSIGNED, decode_item, encode_item, load, write_head, write_item
+from raftbook.vocabulary.cbor import ARRAY, NULL, UNSIGNED, decode_item, encode_item, load, write_head, write_item
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
     FIRST_LEVELS,
@@ -174,7 +174,8 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
 _SESSION_CLASSES: Final[list[Any]] = [*SESSION_COMMANDS.values()]
 _SESSION_TYPES: Final = {kind: number for number, kind in enumerate(_SESSION_CLASSES, FIRST_SESSION_TYPE)}
 _SESSION_FIELDS: Final = [fields_of(kind) for kind in _SESSION_CLASSES]
-_REQUEST_AT: Final = 2 + SessionRequest._fields.index("command")
+REQUEST_HEAD: Final = encode_item([COMMAND_VERSION, _SESSION_TYPES[SessionRequest], *SessionRequest._fields])[:4]
+"""How a SessionRequest begins."""
 _ONE_BYTE_FOLLOWS: Final = 0x18
 """The first byte of an integer from 24 to 255."""
 
@@ -190,9 +191,18 @@ def encode_step(step: SessionCommand, request: Command | None, not_after: int) -
     """`request` becomes the command of a SessionRequest. It and a logon get the time limit."""
     if request is None:
         return encode_logged(step._replace(not_after=not_after) if isinstance(step, SessionLogon) else step)
-    fields: list[object] = [COMMAND_VERSION, _SESSION_TYPES[SessionRequest], *step]
-    fields[_REQUEST_AT] = encode_command(request, not_after)
-    return encode_item(fields)
+    fields: tuple[Any, ...] = step
+    out = BytesWriter()
+    out.write(REQUEST_HEAD)
+    for at in range(3):
+        write_head(out, UNSIGNED, fields[at])
+    write_item(out, encode_command(request, not_after))
+    for field in fields[4:]:
+        if field is None:
+            out.append(NULL)
+        else:
+            write_item(out, field)
+    return out.getvalue()
 
 
 def is_of_session(raw: bytes, begin: i64, end: i64) -> bool:

@@ -178,7 +178,7 @@ def write_malformed(out: BytesWriter, command: Malformed) -> None:
 
 # --- Single fields, read where they stand ----------------------------------------------------------------------------
 
-_SIZES: Final = bytes([1] * 0x90 + [0] * 16 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
+FIELD_SIZES: Final = bytes([1] * 0x90 + [0] * 16 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
 """The size of a number, a word or a short text, by its first byte. It is 0 for a longer text or an array."""
 
 
@@ -186,7 +186,7 @@ def after_fields(raw: bytes, at: i64, count: i64) -> i64:
     """Where the `count` fields end that begin at `at`."""
     while count > 0:
         count -= 1
-        size: i64 = _SIZES[raw[at]]
+        size: i64 = FIELD_SIZES[raw[at]]
         if size == 0:
             first: i64 = raw[at]
             if first < NIL:

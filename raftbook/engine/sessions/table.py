@@ -10,17 +10,19 @@ from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter
 
+from raftbook.engine.sessions.request import RequestOfSession
 from raftbook.engine.sessions.session import Session
-from raftbook.engine.state.event_writer import Observer, write_order
+from raftbook.engine.state.event_writer import Observer, write_fee_of, write_order
 from raftbook.vocabulary.codes import FILLED, MASS_CANCELED, NONE, ORDER_ACCEPTED, SESSION_CHANGED, TRADE
-from raftbook.vocabulary.event_bytes import NIL, SHORT_ARRAY, encode_plain, write_integer
+from raftbook.vocabulary.event_bytes import FALSE, NIL, SHORT_ARRAY, TRUE, encode_plain, write_integer, write_text_bytes
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_SESSIONS, MOST_SESSIONS_OF_ACCOUNT, SESSIONS_KEPT_NS, Reason
 
 if TYPE_CHECKING:
+    from mypy_extensions import i64
+
     from raftbook.engine.state.event_writer import Journal
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.state import State
-    from raftbook.vocabulary.events import Trade
     from raftbook.vocabulary.records import SessionRecord
     from raftbook.vocabulary.types import SessionType
 
@@ -31,12 +33,22 @@ REPORTS_OF_ALL: Final = 100
 
 _FIRST_FIELDS: Final = 5
 """Those of a SessionReport up to its order."""
+_UP_TO_REASON: Final = 8
+_UP_TO_FILL: Final = 9
+_FIELDS_OF_FILL: Final = 7
 _ICEBERG_REFRESH: Final = Reason.ICEBERG_REFRESH
 
 
 def forget_time(session: Session) -> int | None:
     """The log time at which the session is forgotten if it stays idle."""
     return None if session.idle_since is None else min(session.idle_since + SESSIONS_KEPT_NS, MAX_INTEGER)
+
+
+def _write_optional(out: BytesWriter, text: str | None) -> None:
+    if text is None:
+        out.append(NIL)
+    else:
+        write_text_bytes(out, text.encode())
 
 
 @final
@@ -47,17 +59,15 @@ class Sessions(Observer):
     """
 
     __slots__ = (
-        "_asker",
-        "_canceled_before",
-        "_command",
-        "_name",
         "_out",
+        "asker",
         "by_account",
         "by_id",
         "forget_at",
         "last_id",
         "most_reports",
         "owners",
+        "request",
         "to_rename",
     )
 
@@ -70,10 +80,9 @@ class Sessions(Observer):
         self.most_reports = 0
         """How many each session keeps."""
         # The request at work.
-        self._asker: Session | None = None
-        self._command = b""
-        self._canceled_before = 0
-        self._name: str | None = None
+        self.request = RequestOfSession()
+        self.asker: Session | None = None
+        """New orders belong to this session, and it gets the answers."""
         self.to_rename: int = NONE
         """The order that gets the name of the request with its next event."""
         # This is not part of the state.
@@ -163,21 +172,10 @@ class Sessions(Observer):
 
     # Reports.
 
-    def begin_request(self, session: Session, command: bytes, name: str | None, canceled_before: int) -> None:
-        """Until `end_request`, new orders belong to this session, and it gets the answers."""
-        self._asker = session
-        self._command = command
-        self._name = name
-        self._canceled_before = canceled_before
-
-    def end_request(self) -> None:
-        self._asker = None
-        self.to_rename = NONE
-
     def order_changed(self, journal: Journal, kind: int, order: Order, reason: Reason | None) -> None:
         if reason is _ICEBERG_REFRESH:
             return
-        asker, name = self._asker, self._name
+        asker, name = self.asker, self.request.name
         order_id: int = order.order_id
         former_name: str | None = None
         if asker is not None and kind == ORDER_ACCEPTED:
@@ -190,66 +188,79 @@ class Sessions(Observer):
             if former_name != order.client_order_id.decode():
                 asker.retire(former_name)
             asker.give_name(order_id, name)
-        self._report_order(journal, kind, order, [former_name, reason])
+        receivers = self._begin_about(journal, kind, order, _UP_TO_REASON)
+        if receivers is not None:
+            _write_optional(self._out, former_name)
+            _write_optional(self._out, reason)
+            self._deliver_to_all(receivers)
 
-    def traded(self, journal: Journal, trade: Trade, maker: Order, taker: Order) -> None:
-        if maker.account.name in self.by_account:
-            self._report_fill(journal, trade, maker, True)
-        if taker.account.name in self.by_account:
-            self._report_fill(journal, trade, taker, False)
-
-    def _report_fill(self, journal: Journal, trade: Trade, order: Order, is_maker: bool) -> None:
-        fee = trade.maker_fee if is_maker else trade.taker_fee
-        fee_asset = trade.maker_fee_asset if is_maker else trade.taker_fee_asset
-        fill: list[object] = [trade.trade_id, trade.price, trade.quantity, is_maker, trade.auction, fee, fee_asset]
+    def traded(self, journal: Journal, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool) -> None:
         # Matching closes a filled order a little later, and without an event.
         status = order.status
         if order.leaves_quantity == 0 and (order.entered is None or order.entered.cut_short is None):
             order.status = FILLED
-        self._report_order(journal, TRADE, order, [None, None, fill])
+        receivers = self._begin_about(journal, TRADE, order, _UP_TO_FILL)
         order.status = status
+        if receivers is not None:
+            out = self._out
+            out.append(NIL)
+            out.append(NIL)
+            out.append(SHORT_ARRAY | _FIELDS_OF_FILL)
+            write_integer(out, journal.last_trade_id)
+            write_integer(out, price)
+            write_integer(out, quantity)
+            out.append(TRUE if is_maker else FALSE)
+            out.append(TRUE if auction else FALSE)
+            write_fee_of(out, order, is_maker)
+            self._deliver_to_all(receivers)
 
-    def _report_order(self, journal: Journal, kind: int, order: Order, after_name: list[object]) -> None:
-        """Tell the session of the order, and the drop copies of its account."""
+    def _begin_about(self, journal: Journal, kind: int, order: Order, field_count: int) -> list[Session] | None:
+        """Writes a report up to the order's name, for its session and the account's drop copies. None without any."""
         of_account = self.by_account.get(order.account.name)
         if of_account is None:
-            return
+            return None
         order_id: int = order.order_id
         owner = self.owners.get(order_id)
-        name = first_name = order.client_order_id.decode()
-        if owner is not None:
-            name = owner.current[order_id]
-            if not order.is_live:
-                del self.owners[order_id]
-                owner.open_orders -= 1
-                owner.retire(first_name)
-                if name != first_name:
-                    owner.retire(name)
-                self.note_idleness(journal, owner)
-        report = b""
+        receivers = []
         for session in of_account:
             if session is owner or session.is_drop_copy:
-                report = report or self._write(journal, kind, order, [name, *after_name])
-                self._deliver(session, report)
+                receivers.append(session)  # noqa: PERF401 (interpreted, a comprehension takes twice as long)
+        if not receivers:
+            return None
+        out = self._begin(journal, kind, order, field_count, 0)
+        if owner is None:
+            write_text_bytes(out, order.client_order_id)
+            return receivers
+        name = owner.current[order_id]
+        write_text_bytes(out, name.encode())
+        if not order.is_live:
+            del self.owners[order_id]
+            owner.open_orders -= 1
+            first_name = order.client_order_id.decode()
+            if name != first_name:
+                owner.retire(first_name)
+            owner.retire(name)
+            self.note_idleness(journal, owner)
+        return receivers
 
     def repeated(self, journal: Journal, order: Order) -> None:
-        if self._asker is not None:
+        if self.asker is not None:
             name = self.name_of(order.account.name, order.order_id) or order.client_order_id.decode()
             fields: list[object] = [name, None, None, None, None, None, True]
-            self._deliver(self._asker, self._write(journal, ORDER_ACCEPTED, order, fields))
+            self._deliver(self.asker, self._write(journal, ORDER_ACCEPTED, order, fields))
 
     def refused(
         self, journal: Journal, kind: int, reason: Reason, detail: str | None, order: Order | bytes | None, again: bool
     ) -> None:
-        if self._asker is not None:
-            fields: list[object] = [self._name, None, reason, None, self._command, detail, again]
-            self._deliver(self._asker, self._write(journal, kind, order, fields))
+        if self.asker is not None:
+            fields: list[object] = [self.request.name, None, reason, None, self.request.command, detail, again]
+            self._deliver(self.asker, self._write(journal, kind, order, fields))
 
     def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
-        if self._asker is not None:
-            count = min(canceled_count + self._canceled_before, MAX_INTEGER)
-            fields: list[object] = [self._name, None, None, None, self._command, None, False, count]
-            self._deliver(self._asker, self._write(journal, MASS_CANCELED, None, fields))
+        if self.asker is not None:
+            count = min(canceled_count + (self.request.terms.canceled_before or 0), MAX_INTEGER)
+            fields: list[object] = [self.request.name, None, None, None, self.request.command, None, False, count]
+            self._deliver(self.asker, self._write(journal, MASS_CANCELED, None, fields))
 
     def add_note(self, journal: Journal, session: Session, note: str) -> None:
         """Add the report of a refusal that a node has decided on. Its event follows, and counts the report."""
@@ -260,19 +271,30 @@ class Sessions(Observer):
         self, journal: Journal, kind: int, order: Order | bytes | None, later: list[object], events_ahead: int = 0
     ) -> bytes:
         """The SessionReport of the last event. `later` has its fields after the order, as far as they are set."""
+        out = self._begin(journal, kind, order, _FIRST_FIELDS + len(later), events_ahead)
+        out.write(encode_plain(later)[1:])
+        return out.getvalue()
+
+    def _begin(
+        self, journal: Journal, kind: int, order: Order | bytes | None, field_count: int, events_ahead: i64
+    ) -> BytesWriter:
+        """Writes a report of so many fields up to its order."""
         out = self._out
         out.truncate(0)
-        out.append(SHORT_ARRAY | (_FIRST_FIELDS + len(later)))
+        out.append(SHORT_ARRAY | field_count)
         out.append(kind)
-        write_integer(out, journal.log_index)
-        write_integer(out, journal.time)
+        out.write(journal.place)
         write_integer(out, journal.event_count + events_ahead)
         if order is None:
             out.append(NIL)
         else:
             write_order(out, order)
-        out.write(encode_plain(later)[1:])
-        return out.getvalue()
+        return out
+
+    def _deliver_to_all(self, receivers: list[Session]) -> None:
+        report = self._out.getvalue()
+        for session in receivers:
+            self._deliver(session, report)
 
     def _deliver(self, session: Session, report: bytes) -> None:
         session.outbox.reports.append(report)

@@ -89,6 +89,17 @@ def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
     write_integer(out, decimals)
 
 
+def write_fee_of(out: BytesWriter, order: Order, is_maker: bool) -> None:
+    """The order's fee in its last trade, and the asset, as a Fill has them."""
+    settlement = order.listing.settlement
+    if settlement is None:
+        out.append(NIL)
+        out.append(NIL)
+    else:
+        _write_fee(out, settlement.maker_fee if is_maker else settlement.taker_fee, _fee_decimals(settlement, order))
+        out.write(encode_plain(_fee_asset(settlement, order)))
+
+
 def write_order(out: BytesWriter, order: Order | bytes) -> None:
     if isinstance(order, Order):
         order.write(out)
@@ -126,7 +137,8 @@ class Observer:
     def order_changed(self, journal: Journal, kind: int, order: Order, reason: Reason | None) -> None:
         raise NotImplementedError
 
-    def traded(self, journal: Journal, trade: Trade, maker: Order, taker: Order) -> None:
+    def traded(self, journal: Journal, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool) -> None:
+        """One side of the last trade."""
         raise NotImplementedError
 
     def repeated(self, journal: Journal, order: Order) -> None:
@@ -198,6 +210,11 @@ class Journal:
         self._order_told: Order | bytes | None = None
         """The order at `_order_at` among the events of the command at work, if it has not changed since."""
         self._order_at: i64 = 0
+
+    @property
+    def place(self) -> bytes:
+        """`log_index` and `time`, as events have them."""
+        return self._place
 
     # An entry, and the commands in it.
 
@@ -374,7 +391,8 @@ class Journal:
         else:
             self._trades.append(TradePlace(book, first, len(out)))
         if self.observer is not None:
-            self.observer.traded(self, self._last_trade(book, maker, taker, price, quantity, in_auction), maker, taker)
+            self.observer.traded(self, maker, price, quantity, True, in_auction)
+            self.observer.traded(self, taker, price, quantity, False, in_auction)
 
     def _last_trade(
         self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool
