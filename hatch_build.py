@@ -77,6 +77,7 @@ COMPILED: Final = (
     "raftbook/doors/binance/ws_requests.py",
     # The same over FIX.
     "raftbook/doors/fix/protocol/codec.py",
+    "raftbook/doors/fix/protocol/executions.py",
     "raftbook/doors/fix/protocol/kinds.py",
     "raftbook/doors/fix/protocol/logged.py",
     "raftbook/doors/fix/protocol/numbers.py",

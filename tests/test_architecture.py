@@ -38,7 +38,7 @@ PURE = {
     "raftbook.order_files": ("msgspec", "python_calamine", "xlrd"),
     "raftbook.state_machine": ("librt",),
     "raftbook.feed": ("msgspec",),
-    "raftbook.doors.fix.protocol": ("msgspec",),
+    "raftbook.doors.fix.protocol": ("librt", "mypy_extensions"),
     "raftbook.security.signing": ("cryptography",),
     "raftbook.sharding.shard_map": ("msgspec",),
 }

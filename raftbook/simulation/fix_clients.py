@@ -89,8 +89,8 @@ class _Socket:
     def _check_meanings(self, data: bytes) -> None:
         """Also of messages that the client never reads."""
         for message in _messages(data):
-            first, meaning = message.whole("34"), _report_in(message)
-            for number in range(first, message.whole("36") if message.kind == "4" else first + 1):
+            first, meaning = message.whole(34), _report_in(message)
+            for number in range(first, message.whole(36) if message.kind == "4" else first + 1):
                 require(self._meanings.setdefault(number, meaning) == meaning, f"MsgSeqNum {number} has two meanings")
 
 
@@ -130,8 +130,8 @@ class FixClient:
     def _outbox(self) -> list[Outgoing]:
         exchange = max((node.state for node in self._cluster.members), key=lambda state: state.index).exchange
         kept = exchange.sessions.find(self._account, None, self._type)
-        reports = [] if kept is None else map(kept.outbox.report, range(1, kept.outbox.end))
-        return [message_of(report, self._account, exchange.instruments) for report in reports if report is not None]
+        reports = () if kept is None else kept.outbox.reports
+        return [message_of(report, self._account, exchange.instruments) for report in reports]
 
     def finish(self) -> None:
         """In a healthy cluster: waits for the rest, checks all, and hangs up."""
@@ -195,24 +195,24 @@ class FixClient:
         self._socket.inbound += framed(text.replace("|", SOH))
 
     def _take(self, message: Message) -> None:
-        number, kind = message.whole("34"), message.kind
+        number, kind = message.whole(34), message.kind
         require(kind not in ("3", "5", "j"), f"{self._account} is refused: {message.body}")
-        require(number >= self._next_incoming or message.flag("43"), f"MsgSeqNum too low: {message.body}")
+        require(number >= self._next_incoming or message.flag(43), f"MsgSeqNum too low: {message.body}")
         self._is_logged_on |= kind == "A"
         if kind == "2":
-            for missing in range(message.whole("7"), self._next_outgoing):
+            for missing in range(message.whole(7), self._next_outgoing):
                 text, sent_ns = self._requests.get(missing, (f"35=4|123=Y|36={missing + 1}", 0))
                 self._send(f"{text}|43=Y|122={time_text(sent_ns)}", missing)
         if number > self._next_incoming and not self._has_asked:
             self._has_asked = True
             self._send(f"35=2|7={self._next_incoming}|16=0")
         elif number == self._next_incoming:
-            self._next_incoming = message.whole("36") if kind == "4" else number + 1
+            self._next_incoming = message.whole(36) if kind == "4" else number + 1
             if (report := _report_in(message)) is not None:
                 self.reports.append(report)
-                is_answer = kind != "8" or message.has("41") or message.text("150") in "08I"
+                is_answer = kind != "8" or message.has(41) or message.text(150) in "08I"
                 if is_answer and self._type is SessionType.TRADING:
-                    self._answers[message.text("11")] += 1
+                    self._answers[message.text(11)] += 1
 
 
 def fix_clients(cluster: SimulatedCluster) -> list[FixClient]:

@@ -23,7 +23,7 @@ from raftbook.doors.fix.protocol.codec import (
 from raftbook.errors import ProblemError
 
 HEARTBEAT_S: Final = 30
-_HEADER: Final = (
+_HEADER_TAGS: Final = (
     tags.MSG_TYPE,
     tags.SENDER_COMP_ID,
     tags.TARGET_COMP_ID,
@@ -32,6 +32,7 @@ _HEADER: Final = (
     tags.POSS_DUP_FLAG,
     tags.ORIG_SENDING_TIME,
 )
+_HEADER: Final = tuple(f"{tag}=" for tag in _HEADER_TAGS)
 _CLOCK_IS_WRONG: Final = f"tag {tags.SENDING_TIME} is more than"
 
 
@@ -143,7 +144,7 @@ class FixClient:
             self._requests.pop(rejected, None)
             name = next((name for name, number in self._unanswered.items() if number == rejected), None)
         elif name is not None:
-            fields = [field + SOH for field in message.body.split(SOH)[:-1] if field.partition("=")[0] not in _HEADER]
+            fields = [field + SOH for field in message.body.split(SOH)[:-1] if not field.startswith(_HEADER)]
             self.reports.append(Outgoing(kind, "".join(fields)))
         if name is not None and name in self._unanswered:
             self._on_answer(self._unanswered.pop(name), message)

@@ -96,8 +96,7 @@ def reports_of(exchange: Exchange, account: str, session_type: SessionType) -> l
         return []
     if session.outbox.first != 1:
         raise NotHeldError(f"the FIX session of {account} no longer keeps its first reports; trade for a shorter time")
-    reports = map(session.outbox.report, range(1, session.outbox.end))
-    return [message_of(report, account, exchange.instruments) for report in reports if report is not None]
+    return [message_of(report, account, exchange.instruments) for report in session.outbox.reports]
 
 
 def check_logs(

@@ -401,16 +401,16 @@ def _binance_request(load: Load, number: int, symbol: str, command: NewOrder | C
 def _fix_request(number: int, symbol: str, command: NewOrder | CancelOrder | ReplaceOrder) -> bytes:
     """Without its header. A cancel or replace names its order by the first ClOrdID."""
     document = as_document(command)
-    fields: dict[str, Any] = {"38": document.get("quantity"), "44": document.get("price")}
-    fields |= {"55": symbol, "60": _TRANSACT_TIME}
+    fields: dict[int, Any] = {38: document.get("quantity"), 44: document.get("price")}
+    fields |= {55: symbol, 60: _TRANSACT_TIME}
     if isinstance(command, NewOrder):
-        words = ("54", SIDES, command.side), ("40", ORDER_TYPES, command.order_type)
-        for tag, meanings, meant in (*words, ("59", TIMES_IN_FORCE, command.time_in_force)):
+        words = (54, SIDES, command.side), (40, ORDER_TYPES, command.order_type)
+        for tag, meanings, meant in (*words, (59, TIMES_IN_FORCE, command.time_in_force)):
             fields[tag] = next(value for value, meaning in meanings.items() if meaning is meant)
-        fields = {"35": "D", "11": command.client_order_id, **fields, "18": POST_ONLY if command.post_only else None}
+        fields = {35: "D", 11: command.client_order_id, **fields, 18: POST_ONLY if command.post_only else None}
     else:
         kind, name = "F" if isinstance(command, CancelOrder) else "G", f"{PREFIX.decode()}c{number:011}"
-        fields = {"35": kind, "11": name, "41": command.client_order_id, **fields}
+        fields = {35: kind, 11: name, 41: command.client_order_id, **fields}
     return written(fields.items()).encode()
 
 

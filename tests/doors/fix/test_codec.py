@@ -28,17 +28,18 @@ def message_of(text: str):
 
 
 def test_a_data_field_is_read_by_its_length():
-    assert message_of("95=8|96=a|58=x|b|58=y").fields == {"35": "D", "95": "8", "96": "a\x0158=x\x01b", "58": "y"}
-    for wrong in ("95=2|96=abc", "95=9|96=a|1=b", "95=x|96=a", "abc", "x=1"):
+    assert message_of("95=8|96=a|58=x|b|58=y").text(58) == "y"
+    assert not message_of("044=1|10044=1|100044=1").has(44)
+    for wrong in ("95=2|96=abc", "95=9|96=a|1=b", "95=x|96=a", "abc", "x=1", "44", "=1", "4 =1"):
         with pytest.raises(GarbledError):
             message_of(wrong)
 
 
 def test_values():
-    assert message_of("44=00100.2500").number("44") == Number(10025, 2)
-    assert [message_of(f"44={text}").number("44") for text in (".5", "5.", "-0")] == [(5, 1), (5, 0), (0, 0)]
-    assert time_text(message_of("60=20280229-23:59:59.123456").time("60")) == "20280229-23:59:59.123"
-    assert [entry.text("55") for entry in message_of("146=2|55=A|48=x|55=B|1=c").group("146", "55")] == ["A", "B"]
+    assert message_of("44=00100.2500").number(44) == Number(10025, 2)
+    assert [message_of(f"44={text}").number(44) for text in (".5", "5.", "-0")] == [(5, 1), (5, 0), (0, 0)]
+    assert time_text(message_of("60=20280229-23:59:59.123456").time(60)) == "20280229-23:59:59.123"
+    assert [entry.text(55) for entry in message_of("146=2|55=A|48=x|55=B|1=c").group(146, 55)] == ["A", "B"]
 
 
 def test_faults_of_fields():
@@ -54,11 +55,11 @@ def test_faults_of_fields():
         ("44=y", "flag", 6),
     ):
         with pytest.raises(FieldError) as caught:
-            getattr(message_of(text), read)("44")
+            getattr(message_of(text), read)(44)
         assert caught.value.reason == reason, text
     for text, reason in (("146=2|55=A", 16), ("146=1|48=x|55=A", 15)):
         with pytest.raises(FieldError) as caught:
-            message_of(text).group("146", "55")
+            message_of(text).group(146, 55)
         assert caught.value.reason == reason
 
 

@@ -12,6 +12,7 @@ from raftbook.doors.fix.protocol.notes import note_of
 from raftbook.doors.fix.protocol.orders import Refusal, request_of
 from raftbook.doors.fix.protocol.reports import message_of
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.sessions.request import RequestOfSession
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.command_bytes import decode_logged, encode_step
 from raftbook.vocabulary.commands import (
@@ -62,7 +63,7 @@ class Venue:
         self.exchange.apply(index, Entry(NOW_NS + later_ns, (Run(f"n{index}", 1, commands),)))
         outbox = self.exchange.sessions.get(1).outbox
         new, self.read = range(self.read, outbox.end), outbox.end
-        found = [message_of(outbox.report(number), "alice", self.exchange.instruments) for number in new]
+        found = [message_of(outbox.reports[number - 1], "alice", self.exchange.instruments) for number in new]
         return [f"35={report.kind}|{report.body}".replace("\x01", "|") for report in found]
 
     def answers(self, text: str) -> list[str]:
@@ -71,7 +72,7 @@ class Venue:
             return self.execute(SessionRefusal(*numbers, note_of(asked)))
         raw = encode_command(asked.command)
         assert decode_command(raw) == asked.command
-        return self.execute(SessionRequest(*numbers, raw, asked.client_order_id, *(asked.terms or ())))
+        return self.execute(asked.step(*numbers)._replace(command=raw))
 
 
 CASES = {
@@ -150,7 +151,9 @@ def test_reasons_of_refused_orders():
         (BUY.replace("38=5", "38=999"), 3),
         (BUY.replace("40=2", "40=K"), 11),
         (BUY + "|1=bob", 15),
-        *((BUY.replace(*change), 99) for change in (("44=100", "44=0"), ("11=a", "11=a b"), ("100", "9" * 20))),
+        *((BUY.replace(*change), 99) for change in (("11=a", "11=a b"), ("100", "9" * 20), ("100", "-" + "9" * 20))),
+        *((BUY.replace("44=100", price), 11) for price in ("44=0", "44=-1")),
+        (TRAIL + "|99=0", 11),
     ):
         (answer,) = venue.answers(text.replace("11=a|", f"11=n{venue.exchange.log_index}|"))
         assert has(answer, f"150=8|39=8|37=NONE|103={reason}|151=0|14=0|6=0"), (text, answer)
@@ -163,8 +166,47 @@ def test_an_instrument_that_does_not_trade():
         assert has(venue.answers(BUY.replace("11=a", f"11={status.label}"))[0], "150=8|103=2")
 
 
+def test_a_contract_has_its_real_prices_also_zero_and_below():
+    venue = Venue()
+    bounds = {"quote_asset": "USD", "floor_price": Number(-5, 0), "cap_price": Number(5, 0)}
+    venue.execute(AddInstrument("TEMP", 2, 0, Number(1, 2), Number(1, 0), **bounds))
+    order = "35=D|55=TEMP|59=1|11="
+    for text, wanted in (
+        (BUY.replace("44=100", "44=4"), "150=0|44=4.00"),  # The engine has the same number for the next price.
+        (order + "b|54=2|38=1|40=2|44=-1", "150=0|44=-1.00|6=0"),
+        (order + "c|54=2|38=2|40=2|44=0", "150=0|44=0.00"),
+        (order + "d|54=1|38=1|40=2|44=-1", "150=F|31=-1.00|6=-1.00"),
+        ("35=G|11=c2|41=c|44=-0.5", "150=5|44=-0.50"),
+        (order + "e|54=2|38=1|40=2|44=-1", "150=0"),
+        (order + "f|54=1|38=3|40=2|44=0", "11=f|150=F|31=-0.50|6=-0.666667"),
+        (order + "g|54=2|38=1|40=4|99=-2|44=-3", "150=0|99=-2.00|44=-3.00"),
+        (order + "h|54=2|38=1|40=4|99=-2|44=-3", "150=0"),
+        (order + "h|54=2|38=1|40=4|99=-2|44=-3", "150=I|99=-2.00|44=-3.00"),
+    ):
+        answers = venue.answers(text)
+        assert any(has(answer, wanted) for answer in answers), answers
+    (answer,) = venue.answers(order + "i|54=1|38=1|40=2|44=-5")
+    assert (has(answer, "150=8|103=99"), "58=price_outside_range" in answer) == (True, True)
+    assert has(venue.execute(SetStatus("TEMP", TradingStatus.ENDED))[0], "150=4|58=instrument_ended")
+    assert has(venue.answers(order + "j|54=1|38=1|40=2|44=1")[0], "150=8|103=2")
+
+
+def test_the_engine_reads_a_damaged_request_as_the_decoder_does():
+    asked, reader = request("35=G|11=b|41=a|55=ACME|54=1|38=3"), RequestOfSession()
+    whole = encode_step(asked.step(1, 30, 300), asked.command, 1)
+    changed = [
+        whole[:at] + bytes([byte]) + whole[at + 1 :] for at in range(4, len(whole)) for byte in b"\0\1\x18 Aa\xf6"
+    ]
+    for raw in (whole, whole + b"\0", *changed, *(whole[:end] for end in range(4, len(whole)))):
+        decoded = decode_logged(raw)
+        assert reader.read(raw + whole[-8:], 0, len(raw)) == isinstance(decoded, SessionRequest), raw
+        if isinstance(decoded, SessionRequest):
+            numbers = reader.session_id, reader.connection, reader.next_incoming
+            assert (*numbers, reader.command, reader.name, *reader.terms[5:]) == decoded
+
+
 def check_is_readable(asked) -> None:
-    step = SessionRequest(*[MAX_INTEGER] * 3, b"", asked.client_order_id, *(asked.terms or ()))
+    step = asked.step(*[MAX_INTEGER] * 3)
     logged = decode_logged(encode_step(step, asked.command, MAX_INTEGER))
     assert logged._replace(command=b"") == step
     assert decode_command(logged.command) == asked.command._replace(not_after=MAX_INTEGER)
@@ -183,6 +225,7 @@ def test_the_engine_can_read_each_request_that_the_door_takes(seed):
     """Otherwise the client would get no report."""
     draw, taken = random.Random(seed), 0
     numbers = ("0", "1", "-1", "2.5", "." + "1" * 18, "." + "1" * 19, str(MAX_INTEGER), str(MAX_INTEGER + 1))
+    numbers += (str(-MAX_INTEGER), str(-MAX_INTEGER - 1))
     values = dict.fromkeys(("38", "44", "99", "111", "152", "211"), numbers)
     values |= {"54": "125", "40": "1234P", "59": "01346", "18": "6a", "7928": "NX", "836": "1", "55": ("A", "A/B", "é")}
     values |= {"11": ("a b", "x" * 64, "x" * 65), "126": ("00010101-00:00:00", "99991231-00:00:00")}
@@ -200,7 +243,7 @@ def test_the_engine_can_read_each_request_that_the_door_takes(seed):
 
 
 def test_faults_of_fields():
-    for old, new, fault in (("|38=5", "", ("38", 1)), ("54=1", "54=Z", ("54", 5)), ("=100", "=1e2", ("44", 6))):
+    for old, new, fault in (("|38=5", "", (38, 1)), ("54=1", "54=Z", (54, 5)), ("=100", "=1e2", (44, 6))):
         with pytest.raises(FieldError) as caught:
             request(BUY.replace(old, new))
         assert (caught.value.tag, caught.value.reason) == fault

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from raftbook.doors.fix.protocol.codec import outgoing
-from raftbook.doors.fix.protocol.service import Numbered, OwnNumbers, ReportsLostError
+from raftbook.doors.fix.protocol.codec import Numbered
+from raftbook.doors.fix.protocol.service import OwnNumbers, ReportsLostError
 from raftbook.doors.fix.protocol.session import Now, Session
 from tests.support.fix_text import has, stamp, texts_of, wire
 from tests.tiers import seeds
@@ -35,7 +35,7 @@ class Venue(OwnNumbers):
 
     def take(self, message, _next_incoming):
         if message.kind == "D":
-            self.reports.append(outgoing("8", ("11", message.text("11"))))
+            self.reports.append(f"11={message.text(11)}\x01".encode())
         return message.kind == "D"
 
     def reject(self, reject, _next_incoming):
@@ -47,7 +47,7 @@ class Venue(OwnNumbers):
     def take_report(self):
         if not self.reports:
             return None
-        self.sent.append(Numbered(super().take_own(), self.reports.pop(0), self.now.wall_ns))
+        self.sent.append(Numbered(super().take_own(), "8", self.reports.pop(0), self.now.wall_ns))
         return self.sent[-1]
 
     def first_report(self, first, last):
@@ -157,7 +157,7 @@ def test_answers_keep_their_order_while_the_session_waits_and_a_pause_is_no_sile
 def test_new_reports_wait_for_a_resend_request_for_a_second():
     for script in ("+ 0.9; + 0.1; < 11=a", "> 35=2|34=6|7=1|16=0; < 35=4; < 11=a"):
         venue = Venue(5, awaits_resend=True)
-        venue.reports.append(outgoing("8", ("11", "a")))
+        venue.reports.append(b"11=a\x01")
         venue.run(f"> 35=A|34=5|108=10; < 35=A; {script}")
 
 

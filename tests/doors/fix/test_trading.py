@@ -78,11 +78,11 @@ async def test_requests_their_answers_and_a_drop_copy():
 async def test_a_replace_that_the_node_refuses_has_the_status_of_its_order():
     async with Venue() as venue:
         client = await venue.log_on(target="RAFTBOOK")
-        requests = [BUY.format("a"), "35=G|11=b|41=a|44=0", "35=G|11=c|41=a|38=7", "35=G|11=d|41=c|59=2"]
+        requests = [BUY.format("a"), "35=G|11=b|41=a|38=-1", "35=G|11=c|41=a|38=7", "35=G|11=d|41=c|59=2"]
         await check(client, requests, "150=0", "35=9|37=1|39=0|102=99", "150=5", "35=9|11=d|41=c|37=1|39=0")
         venue.order(Side.SELL, 100, 2)
         old = f"35=G|11=e|41=a|38=9|43=Y|122={stamp(time.time() - 31)}"
-        await check(client, [old, "35=G|11=f|41=b|44=0"], "150=F", "35=9|37=1|39=1", "35=9|37=NONE|39=8")
+        await check(client, [old, "35=G|11=f|41=b|38=-1"], "150=F", "35=9|37=1|39=1", "35=9|37=NONE|39=8")
 
 
 async def test_a_logout_cancels_only_the_orders_of_its_session_and_the_reports_follow_a_reset():
@@ -231,7 +231,7 @@ async def test_a_connection_leaves_no_cycle():
             book = "35=V|262=a|263=1|264=0|267=1|269=0|146=1|55=ACME"
             for target in ("RAFTBOOK", "RAFTBOOK-DC", "RAFTBOOK-MD"):
                 client = await venue.log_on(target=target)
-                await client.ask(BUY.format("a"), "35=G|11=b|41=a|44=0", "35=AF|584=m|585=7", "35=D", book)
+                await client.ask(BUY.format("a"), "35=G|11=b|41=a|38=-1", "35=AF|584=m|585=7", "35=D", book)
                 (connection,) = map(weakref.ref, venue.server.server_state.connections)
                 client.writer.close()
                 await asyncio.sleep(1)

@@ -8,7 +8,8 @@ service.py      what a session needs from the rest: a service for its requests, 
 session.py      the rules of a session
 orders.py       requests about orders -> commands or refusals
 notes.py        refusals -> the text that the log keeps of them
-reports.py      the reports of an outbox -> messages
+executions.py   the bytes of an order's report -> its ExecutionReport
+reports.py      all reports of an outbox -> messages
 status.py       questions about orders -> their answers
 steps.py        the commands that a connection puts into the log
 numbers.py      the outgoing numbers of a session in the log

@@ -24,7 +24,7 @@ from raftbook.doors.fix.protocol.session import Now, Session, too_low
 from raftbook.doors.fix.protocol.status import mass_status, order_status, with_order
 from raftbook.doors.fix.protocol.steps import Steps
 from raftbook.engine.sessions.session import Session as KeptSession
-from raftbook.vocabulary.commands import SessionLogoff, SessionLogon, SessionRefusal, SessionRequest
+from raftbook.vocabulary.commands import SessionLogoff, SessionLogon, SessionRefusal
 from raftbook.vocabulary.types import (
     MOST_SESSIONS,
     MOST_SESSIONS_OF_ACCOUNT,
@@ -35,6 +35,7 @@ from raftbook.vocabulary.types import (
 LOGOFF_WAIT_S: Final = 0.1
 """How long a Logon waits for the logoff of the last connection. Only that has the exact numbers, and leaves no gap."""
 
+_ORDER_KINDS: Final = frozenset(ORDER_KINDS)
 _AT_ONCE: Final = frozenset(
     (
         *ORDER_KINDS,
@@ -103,7 +104,7 @@ class LoggedSession:
             self._conclude_logon(now)
         kept = self._held()
         if self._numbers is not None and kept is not None:
-            self._numbers.kept = kept
+            self._numbers.follow(kept)
         if self._is_ending:
             self._log_off(kept)
         elif self._numbers is not None and kept is None:
@@ -200,7 +201,7 @@ class LoggedSession:
 
     def take(self, message: Message, next_incoming: int, /) -> bool:
         kept = self._accepted.kept
-        if message.kind in ORDER_KINDS and not kept.is_drop_copy:
+        if message.kind in _ORDER_KINDS and not kept.is_drop_copy:
             self._take_request(message, kept, next_incoming)
             return True
         exchange = self._log.exchange
@@ -229,7 +230,5 @@ class LoggedSession:
         if not isinstance(request, OrderRequest):
             self.reject(request, next_incoming)
             return
-        command, name = request.command, request.client_order_id
-        step = SessionRequest(kept.session_id, kept.connection, next_incoming, b"", name, *(request.terms or ()))
-        self._steps.add_request(step, command)
+        self._steps.add_request(request.step(kept.session_id, kept.connection, next_incoming), request.command)
         self._accepted.mark(sends_reports=True)  # It travels in the entry of the request, and so adds no delay.

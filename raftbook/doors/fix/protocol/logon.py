@@ -7,20 +7,10 @@ from enum import Enum
 from typing import Final
 
 from raftbook.doors.fix.protocol import tags
-from raftbook.doors.fix.protocol.codec import (
-    SECOND_NS,
-    VERSION,
-    WRONG_COMP_ID,
-    WRONG_TIME,
-    WRONG_VALUE,
-    FieldError,
-    Message,
-    time_text,
-)
+from raftbook.doors.fix.protocol.codec import VERSION, WRONG_COMP_ID, WRONG_VALUE, FieldError, Message
 from raftbook.vocabulary.types import DROP_COPY_SUFFIX, IDENTIFIER_PATTERN, Role
 
 MAX_HEARTBEAT_S: Final = 3_600
-MAX_CLOCK_DIFFERENCE_S: Final = 120
 
 
 class Purpose(Enum):
@@ -85,14 +75,5 @@ def read_logon(message: Message, comp_id: str) -> Logon:
     if message.has(tags.ENCRYPT_METHOD) and message.whole(tags.ENCRYPT_METHOD) != 0:
         raise FieldError(tags.ENCRYPT_METHOD, WRONG_VALUE, "must be 0; use TLS to encrypt")
     cancels = message.flag(tags.CANCEL_ON_DISCONNECT)
-    username, password = message.fields.get(tags.USERNAME, ""), message.fields.get(tags.PASSWORD, "")
+    username, password = message.unchecked(tags.USERNAME) or "", message.unchecked(tags.PASSWORD) or ""
     return Logon(sender, target, account, purpose, number, heartbeat_s, has_reset_flag, cancels, username, password)
-
-
-def check_sending_time(message: Message, since_ns: int, now_ns: int) -> int:
-    """Returns the SendingTime of a message that has arrived between these two times. Raises FieldError."""
-    sent_ns, allowed_ns = message.time(tags.SENDING_TIME), MAX_CLOCK_DIFFERENCE_S * SECOND_NS
-    if not since_ns - allowed_ns <= sent_ns <= now_ns + allowed_ns:
-        problem = f"is more than {MAX_CLOCK_DIFFERENCE_S} s from {time_text(now_ns)}; correct the clock, and use UTC"
-        raise FieldError(tags.SENDING_TIME, WRONG_TIME, problem)
-    return sent_ns

@@ -37,7 +37,7 @@ def read_note(note: str) -> Refusal | Reject:
     first, *texts = [text.encode().decode(_ESCAPES) for text in note.split(SOH)]
     if first == _REJECT:
         number, kind, tag, reason, text = texts
-        return Reject(int(number), kind, tag or None, int(reason), text)
+        return Reject(int(number), kind, int(tag) if tag else None, int(reason), text)
     reference, reason, detail, *rest = texts
     if first in CHANGE_KINDS:
         name, _symbol, _side, *order = rest

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook.doors.fix.protocol.reports import message_of
-from raftbook.doors.fix.protocol.service import Log, Numbered, ReportsLostError
+from raftbook.doors.fix.protocol.codec import Numbered
+from raftbook.doors.fix.protocol.reports import Reports
+from raftbook.doors.fix.protocol.service import Log, ReportsLostError
 from raftbook.doors.fix.protocol.session import Session
 from raftbook.doors.fix.protocol.steps import Steps
 from raftbook.engine.sessions.session import Session as KeptSession
@@ -20,7 +21,7 @@ REPORTS_LOST: Final = (
 class LogNumbers:
     """A Numbering (service.py) for one connection number. It gives out only numbers that an executed mark allows.
 
-    A snapshot replaces all objects of the exchange, so the owner sets `kept` before each poll.
+    A snapshot replaces all objects of the exchange, so the owner calls `follow` before each poll.
     """
 
     def __init__(self, session: Session, kept: KeptSession, log: Log, steps: Steps) -> None:
@@ -29,6 +30,8 @@ class LogNumbers:
         self.next_report = kept.outbox.mark_report
         self._session = session
         self._log = log
+        self._instruments = log.exchange.instruments
+        self._reports = Reports(kept.account)
         self._steps = steps
         self._sends_reports = False
         self._mark_step = 0
@@ -36,6 +39,9 @@ class LogNumbers:
     @property
     def has_lost_reports(self) -> bool:
         return self.next_report < self.kept.outbox.first
+
+    def follow(self, kept: KeptSession) -> None:
+        self.kept, self._instruments = kept, self._log.exchange.instruments
 
     def mark(self, *, sends_reports: bool) -> None:
         """Logs a mark, unless the last one allows the next message."""
@@ -74,7 +80,6 @@ class LogNumbers:
         return self.next_outgoing - 1
 
     def _numbered(self, number: int, report_number: int) -> Numbered:
-        report = self.kept.outbox.report(report_number)
-        assert report is not None, "the callers have checked that it is kept"
-        message = message_of(report, self.kept.account, self._log.exchange.instruments)
-        return Numbered(number, message, report.timestamp)
+        """The callers have checked that the report is kept."""
+        outbox = self.kept.outbox
+        return self._reports.numbered(number, outbox.reports[report_number - outbox.first], self._instruments)

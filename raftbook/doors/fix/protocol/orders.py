@@ -6,14 +6,25 @@ but cannot become a command, is refused. The engine checks everything else.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeVar, final
+from typing import Any, Final, NamedTuple, TypeVar, final
+
+from mypy_extensions import mypyc_attr
 
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import MISSING, SECOND_NS, WRONG_VALUE, FieldError, Message
-from raftbook.vocabulary.commands import NO_QUANTITY, CancelAll, CancelOrder, Command, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import (
+    NO_QUANTITY,
+    CancelAll,
+    CancelOrder,
+    Command,
+    NewList,
+    NewOrder,
+    ReplaceOrder,
+    SessionRequest,
+)
 from raftbook.vocabulary.types import (
     CLIENT_LIST_ID_PATTERN,
-    CLIENT_ORDER_ID_PATTERN,
+    CLIENT_ORDER_IDS,
     DAY_NS,
     MAX_DECIMALS,
     MAX_INTEGER,
@@ -26,6 +37,7 @@ from raftbook.vocabulary.types import (
     Reason,
     SelfTradePrevention,
     Side,
+    TextCheck,
     TimeInForce,
 )
 
@@ -85,18 +97,20 @@ _KNOWN_VALUES: Final = {
     tags.SELF_TRADE_PREVENTION: "".join(_PREVENTIONS),
 }
 """All that FIX 4.4 has. Another value gets a Reject."""
-_UNSUPPORTED: Final = (
+_UNSUPPORTED: Final = [
     tags.MIN_QTY,
     tags.EFFECTIVE_TIME,
     tags.MAX_SHOW,
     tags.DISCRETION_INST,
     tags.PEG_LIMIT_TYPE,
     tags.PEG_ROUND_DIRECTION,
-)
+]
 """To ignore one of these would change the order."""
-_PRICE_FAULTS: Final = (Reason.MALFORMED, Reason.PRICE_TOO_PRECISE)
-_QUANTITY_FAULTS: Final = (Reason.QUANTITY_TOO_SMALL, Reason.QUANTITY_TOO_PRECISE)
-"""The reasons for a number that is too small, and for one that is too precise."""
+_EXPIRIES: Final = [tags.EXPIRE_TIME, tags.EXPIRE_DATE]
+_SYMBOLS: Final = TextCheck(SYMBOL_PATTERN)
+_new_tuple: Final[Any] = tuple.__new__
+"""Makes a NamedTuple from all its fields, in a third of the time."""
+assert NewOrder._fields[-5:] == ("trailing_percent", "proceeds", "if_reached", "generation", "label")
 
 
 class Terms(NamedTuple):
@@ -111,16 +125,44 @@ class Terms(NamedTuple):
     trailing_percent: Number | None = None
 
 
+_NO_TERMS: Final = Terms()
+
+
 @final
+@mypyc_attr(acyclic=True)
 class OrderRequest:
-    """`client_order_id` is the request's ClOrdID or ListID. A cancel or replace names its order by OrigClOrdID."""
+    """`name` is the request's ClOrdID or ListID, unless its command is a new order, which has it.
 
-    __slots__ = ("client_order_id", "command", "terms")
+    A cancel or replace names its order by OrigClOrdID.
+    """
 
-    def __init__(self, command: Command, client_order_id: str, terms: Terms | None = None) -> None:
+    __slots__ = ("command", "name", "terms")
+
+    def __init__(self, command: Command, name: str | None, terms: Terms) -> None:
         self.command = command
-        self.client_order_id = client_order_id
+        self.name = name
         self.terms = terms
+
+    def step(self, session_id: int, connection: int, next_incoming: int) -> SessionRequest:
+        """The node adds the command, when that has its time limit."""
+        symbol, side, order_type, time_in_force, post_only, prevention, percent = self.terms
+        fields: object = (
+            session_id,
+            connection,
+            next_incoming,
+            b"",
+            self.name,
+            symbol,
+            side,
+            order_type,
+            time_in_force,
+            post_only,
+            prevention,
+            percent,
+            None,
+        )
+        step: SessionRequest = _new_tuple(SessionRequest, fields)
+        return step
 
 
 class Named(NamedTuple):
@@ -159,44 +201,49 @@ def request_of(
 
     A resent cancel or mass cancel can be too old only with `ages_cancels`.
     """
-    kind, parts = message.kind, [message]
-    reference: str | None = None
-    if kind == kinds.NEW_ORDER_LIST:
-        reference, parts = message.name(tags.LIST_ID), message.group(tags.NO_ORDERS, tags.CL_ORD_ID)
-        if not 1 <= len(parts) <= MOST_LIST_ORDERS:
-            raise FieldError(tags.NO_ORDERS, WRONG_VALUE, f"must be 2 or {MOST_LIST_ORDERS}")
-    elif kind == kinds.ORDER_MASS_CANCEL_REQUEST:
-        reference = _known(message, tags.MASS_CANCEL_REQUEST_TYPE)
-    elif kind != kinds.NEW_ORDER_SINGLE:
-        reference = message.name(tags.ORIG_CL_ORD_ID)
-    named = tuple([_named(part, kind, reference) for part in parts])
+    kind = message.kind
     try:
-        for at, part in enumerate(parts):
-            _check_names(part, named[at], account)
         if kind == kinds.NEW_ORDER_SINGLE:
-            request = OrderRequest(_new_order(message, named[0], account), named[0].client_order_id)
+            request = OrderRequest(_new_order(message, account), None, _NO_TERMS)
         elif kind == kinds.NEW_ORDER_LIST:
-            new_list = _new_list(message, parts, named, account)
-            request = OrderRequest(new_list, new_list.client_list_id)
+            new_list = _new_list(message, account)
+            request = OrderRequest(new_list, new_list.client_list_id, _NO_TERMS)
         elif kind == kinds.ORDER_MASS_CANCEL_REQUEST:
-            request = OrderRequest(_cancel_all(message, named[0], account), named[0].client_order_id)
+            request = _cancel_all(message, account)
         else:
-            request = _change(message, named[0], account)
+            request = _change(message, account)
         if ages_cancels or kind not in (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_MASS_CANCEL_REQUEST):
             _check_age(message, max_resent_age_s)
     except _RefusedError as error:
-        return Refusal(kind, named, reference, error.reason, str(error))
+        return _refusal(message, error.reason, str(error))
     return request
 
 
-def _named(message: Message, kind: str, reference: str | None) -> Named:
+def _refusal(message: Message, reason: str, detail: str) -> Refusal:
+    """Raises FieldError if a field is at fault that the answer repeats."""
+    kind = message.kind
+    if kind == kinds.NEW_ORDER_SINGLE:
+        return Refusal(kind, (_named_order(message),), None, reason, detail)
+    if kind == kinds.NEW_ORDER_LIST:
+        named = tuple([_named_order(part) for part in _orders_of(message)])
+        return Refusal(kind, named, message.name(tags.LIST_ID), reason, detail)
     name = message.name(tags.CL_ORD_ID)
-    if kind in (kinds.NEW_ORDER_SINGLE, kinds.NEW_ORDER_LIST):
-        return Named(name, message.name(tags.SYMBOL), _known(message, tags.SIDE))
     if kind != kinds.ORDER_MASS_CANCEL_REQUEST:
-        return Named(name)
-    symbol = message.name(tags.SYMBOL) if reference == ONE_SYMBOL else None
-    return Named(name, symbol, side_of(message))
+        return Refusal(kind, (Named(name),), message.name(tags.ORIG_CL_ORD_ID), reason, detail)
+    scope = _known(message, tags.MASS_CANCEL_REQUEST_TYPE)
+    symbol = message.name(tags.SYMBOL) if scope == ONE_SYMBOL else None
+    return Refusal(kind, (Named(name, symbol, side_of(message)),), scope, reason, detail)
+
+
+def _named_order(message: Message) -> Named:
+    return Named(message.name(tags.CL_ORD_ID), message.name(tags.SYMBOL), _known(message, tags.SIDE))
+
+
+def _orders_of(message: Message) -> list[Message]:
+    parts = message.group(tags.NO_ORDERS, tags.CL_ORD_ID)
+    if not 1 <= len(parts) <= MOST_LIST_ORDERS:
+        raise FieldError(tags.NO_ORDERS, WRONG_VALUE, f"must be 2 or {MOST_LIST_ORDERS}")
+    return parts
 
 
 def side_of(message: Message) -> str | None:
@@ -204,13 +251,26 @@ def side_of(message: Message) -> str | None:
     return _known(message, tags.SIDE) if message.has(tags.SIDE) else None
 
 
-def _check_names(message: Message, named: Named, account: str) -> None:
-    if message.get(tags.ACCOUNT) not in (None, account):
+def _check_account(message: Message, account: str) -> None:
+    named = message.get(tags.ACCOUNT)
+    if named is not None and named != account:
         raise _RefusedError(FORBIDDEN, f"this session is for the account {account}; leave out Account (1)")
-    if CLIENT_ORDER_ID_PATTERN.fullmatch(named.client_order_id) is None:
+
+
+def _name_of(message: Message, account: str) -> str:
+    """The ClOrdID of a request that is for this account."""
+    name = message.text(tags.CL_ORD_ID)
+    _check_account(message, account)
+    if not CLIENT_ORDER_IDS.allows(name.encode()):
         raise _RefusedError(Reason.MALFORMED, "ClOrdID (11) must be 1 to 64 printable ASCII characters without spaces")
-    if named.symbol is not None and SYMBOL_PATTERN.fullmatch(named.symbol) is None:
+    return name
+
+
+def _symbol_of(message: Message) -> str:
+    symbol = message.text(tags.SYMBOL)
+    if not _SYMBOLS.allows(symbol.encode()):
         raise _RefusedError(Reason.UNKNOWN_SYMBOL, "a symbol is 1 to 24 of A-Z a-z 0-9 . _ -")
+    return symbol
 
 
 def _check_age(message: Message, max_resent_age_s: float) -> None:
@@ -224,39 +284,48 @@ def _check_age(message: Message, max_resent_age_s: float) -> None:
 # --- The five requests -----------------------------------------------------------------------------------------------
 
 
-def _new_order(message: Message, named: Named, account: str, *, is_exit: bool = False) -> NewOrder:
+def _new_order(message: Message, account: str, *, is_exit: bool = False) -> NewOrder:
+    name, symbol = _name_of(message, account), _symbol_of(message)
+    message.text(tags.SIDE)
     _known(message, tags.ORD_TYPE)
     if not (is_exit or message.has(tags.ORDER_QTY) or message.has(tags.CASH_ORDER_QTY)):
         raise FieldError(tags.ORDER_QTY, MISSING, "is required, or CashOrderQty (152)")
-    terms = _terms(message)
-    assert named.symbol is not None
-    assert terms.side is not None
-    assert terms.order_type is not None
-    quantity, amount = _quantity(message, tags.ORDER_QTY), _quantity(message, tags.CASH_ORDER_QTY)
+    _, side, order_type, time_in_force, post_only, prevention, percent = _terms(message)
+    quantity, amount = _quantity(message, tags.ORDER_QTY, 1), _quantity(message, tags.CASH_ORDER_QTY, 1)
     if quantity is not None and amount is not None:
         raise _invalid("OrderQty (38) and CashOrderQty (152) are both given; give one of them")
-    return NewOrder(
-        named.symbol,
+    fields: object = (
+        symbol,
         account,
-        named.client_order_id,
-        terms.side,
-        terms.order_type,
-        terms.time_in_force or TimeInForce.DAY,
+        name,
+        side,
+        order_type,
+        TimeInForce.DAY if time_in_force is None else time_in_force,
         _price(message, tags.PRICE),
-        quantity or NO_QUANTITY,
-        post_only=bool(terms.post_only),
-        stop_price=_price(message, tags.STOP_PX),
-        display_quantity=_quantity(message, tags.MAX_FLOOR),
-        expire_time=_expire_time(message),
-        self_trade_prevention=terms.self_trade_prevention,
-        spend=amount if amount and terms.side is Side.BUY else None,
-        proceeds=amount if amount and terms.side is Side.SELL else None,
-        trailing_percent=terms.trailing_percent,
+        NO_QUANTITY if quantity is None else quantity,
+        post_only is not None,
+        None,  # not_after
+        _price(message, tags.STOP_PX),
+        _quantity(message, tags.MAX_FLOOR, 1),
+        _expire_time(message),
+        prevention,
+        amount if amount is not None and side is Side.BUY else None,
+        None,  # peg
+        None,  # peg_offset
+        None,  # trigger
+        percent,
+        amount if amount is not None and side is Side.SELL else None,
+        None,  # if_reached
+        None,  # generation
+        None,  # label
     )
+    order: NewOrder = _new_tuple(NewOrder, fields)
+    return order
 
 
-def _new_list(message: Message, parts: list[Message], named: tuple[Named, ...], account: str) -> NewList:
-    name, list_type = message.name(tags.LIST_ID), _LIST_TYPES.get((message.get(tags.LIST_EXEC_INST) or "").upper())
+def _new_list(message: Message, account: str) -> NewList:
+    name, parts = message.name(tags.LIST_ID), _orders_of(message)
+    list_type = _LIST_TYPES.get((message.get(tags.LIST_EXEC_INST) or "").upper())
     if CLIENT_LIST_ID_PATTERN.fullmatch(name) is None:
         raise _RefusedError(Reason.MALFORMED, "ListID (66) must be 1 to 62 printable ASCII characters without spaces")
     if list_type is None:
@@ -266,47 +335,49 @@ def _new_list(message: Message, parts: list[Message], named: tuple[Named, ...], 
     if message.get(tags.LIST_EXEC_INST_TYPE) not in (None, _IMMEDIATE):
         raise _invalid("a list starts at once; leave out ListExecInstType (433)")
     if message.has(tags.ACCOUNT) and not any(part.has(tags.ACCOUNT) for part in parts):
-        _check_names(message, named[0], account)
+        _check_account(message, account)
     orders = []
-    for place, (part, names) in enumerate(zip(parts, named, strict=True), 1):
+    for place, part in enumerate(parts, 1):
         if part.has(tags.LIST_SEQ_NO) and part.whole(tags.LIST_SEQ_NO) != place:
             raise _invalid("ListSeqNo (67) must count the orders from 1, in their order")
-        if names.symbol != named[0].symbol:
+        orders.append(_new_order(part, account, is_exit=place > 1 and list_type is not ListType.OCO))
+        if orders[-1].symbol != orders[0].symbol:
             raise _invalid("all orders of a list must have the same Symbol (55)")
-        orders.append(_new_order(part, names, account, is_exit=place > 1 and list_type is not ListType.OCO))
     return NewList(orders[0].symbol, account, name, list_type, tuple(orders))
 
 
-def _change(message: Message, named: Named, account: str) -> OrderRequest:
-    original = message.name(tags.ORIG_CL_ORD_ID)
-    if CLIENT_ORDER_ID_PATTERN.fullmatch(original) is None:
+def _change(message: Message, account: str) -> OrderRequest:
+    original, name = message.text(tags.ORIG_CL_ORD_ID), _name_of(message, account)
+    if not CLIENT_ORDER_IDS.allows(original.encode()):
         raise _RefusedError(Reason.UNKNOWN_ORDER, "OrigClOrdID (41) is not a valid ClOrdID")
     if message.kind == kinds.ORDER_CANCEL_REQUEST:
-        return OrderRequest(CancelOrder(account, None, original), named.client_order_id)
+        return OrderRequest(_new_tuple(CancelOrder, (account, None, original, None)), name, _NO_TERMS)
     terms = _terms(message)
     if message.has(tags.CASH_ORDER_QTY):
         raise _invalid("a replace cannot have CashOrderQty (152); use OrderQty (38)")
-    if terms.symbol is not None and SYMBOL_PATTERN.fullmatch(terms.symbol) is None:
+    if terms.symbol is not None and not _SYMBOLS.allows(terms.symbol.encode()):
         raise _invalid("a replace cannot change symbol; cancel the order, and enter a new one")
     command = ReplaceOrder(
         account,
         None,
         original,
         _price(message, tags.PRICE),
-        _quantity(message, tags.ORDER_QTY, lowest=0),
+        _quantity(message, tags.ORDER_QTY, 0),
         stop_price=_price(message, tags.STOP_PX),
-        display_quantity=_quantity(message, tags.MAX_FLOOR, lowest=0),
+        display_quantity=_quantity(message, tags.MAX_FLOOR, 0),
         expire_time=_expire_time(message),
     )
     if terms.trailing_percent is not None and command.price is None:
         terms = terms._replace(order_type=None)  # A missing price stays, so this may be a stop_limit too.
-    return OrderRequest(command, named.client_order_id, terms)
+    return OrderRequest(command, name, terms)
 
 
-def _cancel_all(message: Message, named: Named, account: str) -> CancelAll:
-    if message.text(tags.MASS_CANCEL_REQUEST_TYPE) not in (ONE_SYMBOL, ALL_ORDERS):
+def _cancel_all(message: Message, account: str) -> OrderRequest:
+    scope, name = _known(message, tags.MASS_CANCEL_REQUEST_TYPE), _name_of(message, account)
+    if scope not in (ONE_SYMBOL, ALL_ORDERS):
         raise _invalid("MassCancelRequestType (530) must be 7 for all orders, or 1 for those of one symbol")
-    return CancelAll(account, named.symbol, _meaning(message, tags.SIDE, SIDES))
+    symbol = _symbol_of(message) if scope == ONE_SYMBOL else None
+    return OrderRequest(CancelAll(account, symbol, _meaning(message, tags.SIDE, SIDES)), name, _NO_TERMS)
 
 
 # --- Fields ----------------------------------------------------------------------------------------------------------
@@ -316,24 +387,24 @@ def _invalid(detail: str) -> _RefusedError:
     return _RefusedError(Reason.INVALID_ORDER, detail)
 
 
-def _known(message: Message, tag: str) -> str:
+def _known(message: Message, tag: int) -> str:
     return message.choice(tag, _KNOWN_VALUES[tag])
 
 
-def _meaning(message: Message, tag: str, meanings: dict[str, _Value]) -> _Value | None:
+def _meaning(message: Message, tag: int, meanings: dict[str, _Value]) -> _Value | None:
     value = message.get(tag)
     if value is None:
         return None
-    if value not in meanings:
+    meaning = meanings.get(value)
+    if meaning is None:
         raise _invalid(f"{tag}={_known(message, tag)} is not supported; use one of {' '.join(meanings)}")
-    return meanings[value]
+    return meaning
 
 
 def _terms(message: Message) -> Terms:
     instructions = _instructions(message)
-    for tag in _UNSUPPORTED:
-        if tag in message.fields:
-            raise _invalid(f"tag {tag} is not supported; leave it out")
+    if tag := message.first_of(_UNSUPPORTED):
+        raise _invalid(f"tag {tag} is not supported; leave it out")
     side = _meaning(message, tags.SIDE, SIDES)
     percent: Number | None = None
     if message.get(tags.ORD_TYPE) == PEGGED or TRAILING in instructions or message.has(tags.PEG_OFFSET_VALUE):
@@ -341,7 +412,7 @@ def _terms(message: Message) -> Terms:
         order_type: OrderType | None = OrderType.STOP_LIMIT if message.has(tags.PRICE) else OrderType.STOP
     else:
         order_type = _meaning(message, tags.ORD_TYPE, ORDER_TYPES)
-    return Terms(
+    fields: object = (
         message.get(tags.SYMBOL),
         side,
         order_type,
@@ -350,6 +421,8 @@ def _terms(message: Message) -> Terms:
         _meaning(message, tags.SELF_TRADE_PREVENTION, _PREVENTIONS),
         percent,
     )
+    terms: Terms = _new_tuple(Terms, fields)
+    return terms
 
 
 def _instructions(message: Message) -> list[str]:
@@ -381,32 +454,37 @@ def _trailing_percent(message: Message, side: Side | None, instructions: list[st
     return Number(abs(points), PERCENT_DECIMALS).in_lowest_terms()
 
 
-def _price(message: Message, tag: str) -> Number | None:
-    return _amount(message, tag, 1, _PRICE_FAULTS) if tag in message.fields else None
+def _price(message: Message, tag: int) -> Number | None:
+    """Only a contract has prices of zero and below. The engine knows the instrument, and judges that."""
+    return _fitting(message.number(tag), tag, Reason.PRICE_TOO_PRECISE) if message.has(tag) else None
 
 
-def _quantity(message: Message, tag: str, lowest: int = 1) -> Number | None:
-    return _amount(message, tag, lowest, _QUANTITY_FAULTS) if tag in message.fields else None
-
-
-def _amount(message: Message, tag: str, lowest: int, faults: tuple[Reason, Reason]) -> Number:
-    number, (too_small, too_precise) = message.number(tag), faults
+def _quantity(message: Message, tag: int, lowest: int) -> Number | None:
+    if not message.has(tag):
+        return None
+    number = message.number(tag)
     if number.mantissa < lowest:
-        raise _RefusedError(too_small, f"tag {tag} must be {'above zero' if lowest else 'zero or more'}")
+        raise _RefusedError(
+            Reason.QUANTITY_TOO_SMALL, f"tag {tag} must be {'above zero' if lowest else 'zero or more'}"
+        )
+    return _fitting(number, tag, Reason.QUANTITY_TOO_PRECISE)
+
+
+def _fitting(number: Number, tag: int, too_precise: Reason) -> Number:
     if number.decimals > MAX_DECIMALS:
         raise _RefusedError(too_precise, f"tag {tag} has more than {MAX_DECIMALS} decimal places")
-    if number.mantissa > MAX_INTEGER:
+    if abs(number.mantissa) > MAX_INTEGER:
         raise _RefusedError(Reason.OUT_OF_RANGE, f"tag {tag} is too large for a signed 64-bit integer")
     return number
 
 
 def _expire_time(message: Message) -> int | None:
-    has_time, has_date = message.has(tags.EXPIRE_TIME), message.has(tags.EXPIRE_DATE)
-    if not (has_time or has_date):
+    tag = message.first_of(_EXPIRIES)
+    if tag == 0:
         return None
-    if has_time and has_date:
+    if tag == tags.EXPIRE_TIME and message.has(tags.EXPIRE_DATE):
         raise _invalid("ExpireTime (126) and ExpireDate (432) are both given; give one of them")
-    time_ns = message.time(tags.EXPIRE_TIME) if has_time else message.day(tags.EXPIRE_DATE) + DAY_NS
+    time_ns = message.time(tag) if tag == tags.EXPIRE_TIME else message.day(tag) + DAY_NS
     if time_ns > MAX_INTEGER:
         raise _RefusedError(Reason.OUT_OF_RANGE, "the order must expire before the year 2262; use 59=1")
     return max(time_ns, 0)

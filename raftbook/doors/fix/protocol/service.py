@@ -11,10 +11,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol
 
-from msgspec import Struct
-
 from raftbook.doors.fix.protocol import kinds, tags
-from raftbook.doors.fix.protocol.codec import Message, Outgoing, outgoing
+from raftbook.doors.fix.protocol.codec import Message, Numbered, Outgoing, outgoing
 from raftbook.engine.exchange import Exchange
 from raftbook.vocabulary.commands import SessionStep
 
@@ -32,7 +30,7 @@ class Reject(NamedTuple):
 
     number: int
     kind: str
-    tag: str | None
+    tag: int | None
     reason: int
     text: str
 
@@ -59,14 +57,6 @@ class Service(Protocol):
 
     def reject(self, reject: Reject, next_incoming: int, /) -> None:
         """Sends it, as a report or as an own message."""
-
-
-class Numbered(Struct, frozen=True, gc=False):
-    """A report with its MsgSeqNum. A resend has `made_at_ns` as its OrigSendingTime."""
-
-    number: int
-    message: Outgoing
-    made_at_ns: int
 
 
 class ReportsLostError(Exception):

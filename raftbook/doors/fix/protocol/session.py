@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import (
     MAX_MESSAGE_BYTES,
-    SOH,
+    SECOND_NS,
     VERSION,
     WRONG_COMP_ID,
     WRONG_KIND,
@@ -32,13 +32,15 @@ from raftbook.doors.fix.protocol.codec import (
     Outgoing,
     Reader,
     TooLongError,
-    framed,
+    digits_of,
+    encoded,
+    framed_bytes,
     outgoing,
     parse,
     time_text,
     written,
 )
-from raftbook.doors.fix.protocol.logon import Logon, Purpose, check_sending_time, purpose_of, read_logon
+from raftbook.doors.fix.protocol.logon import Logon, Purpose, purpose_of, read_logon
 from raftbook.doors.fix.protocol.service import (
     UNSUPPORTED_KIND,
     Numbering,
@@ -48,6 +50,7 @@ from raftbook.doors.fix.protocol.service import (
     Service,
 )
 
+MAX_CLOCK_DIFFERENCE_S: Final = 120
 MAX_EARLY_MESSAGES: Final = 1_000
 MAX_EARLY_BYTES: Final = 1 << 20
 """Further early messages are dropped. They come again, since the ResendRequest has no end."""
@@ -89,8 +92,17 @@ def too_low(expected: int, received: int) -> str:
     return f"MsgSeqNum too low, expecting {expected} but received {received}"
 
 
+def _sending_time(message: Message, since_ns: int, now_ns: int) -> int:
+    """Of a message that has arrived between these two times. Raises FieldError."""
+    sent_ns, allowed_ns = message.time(tags.SENDING_TIME), MAX_CLOCK_DIFFERENCE_S * SECOND_NS
+    if not since_ns - allowed_ns <= sent_ns <= now_ns + allowed_ns:
+        problem = f"is more than {MAX_CLOCK_DIFFERENCE_S} s from {time_text(now_ns)}; correct the clock, and use UTC"
+        raise FieldError(tags.SENDING_TIME, WRONG_TIME, problem)
+    return sent_ns
+
+
 def _is_kind(text: str) -> bool:
-    return len(text) <= _MAX_KIND_CHARACTERS and text.isascii() and text.isalnum()
+    return len(text) <= _MAX_KIND_CHARACTERS and text.isalnum() and text.isascii()
 
 
 class Session:
@@ -116,8 +128,10 @@ class Session:
         self._logon: Logon | None = None
         self._is_logon_taken = True
         self._sender = self._target = ""
-        self._comp_ids = ""
+        self._comp_ids = b""
         """The two fields, as the messages of this side have them."""
+        self._time_text = b""
+        """The SendingTime of this poll, once it has written a message."""
         self._service: Service | None = None
         self._numbering: Numbering = OwnNumbers()
         # Reading.
@@ -167,20 +181,23 @@ class Session:
 
     def poll(self, now: Now, *, has_room: bool = True) -> bytes:
         """Does what can be done now, and returns the bytes to write. Without room, it returns none."""
-        self._now = now
+        self._now, self._time_text = now, b""
         if self._has_read_all:
             self._unread_since_ns = now.wall_ns
-        out = bytearray()
+        out: list[bytes] = []
+        size = 0
         self.due_at_s = now.monotonic_s
         for _ in range(STEPS_A_POLL):
             data = self._write_next() if has_room else b""
-            out += data
+            if data:
+                out.append(data)
+                size += len(data)
             if not (self._read_next() or data or self._mind_timers()):
                 self.due_at_s = self._next_timer_s()
                 break
-            if len(out) >= BYTES_A_POLL:
+            if size >= BYTES_A_POLL:
                 break
-        return bytes(out)
+        return b"".join(out)
 
     def take_logon(self) -> Logon | None:
         """Returns each Logon once. Another one comes if the client resets the numbers within the connection."""
@@ -269,7 +286,7 @@ class Session:
         own = self._next_own() if self._own else None
         if own is None:
             report = self._numbering.take_report() if self._now.monotonic_s >= self._reports_at_s else None
-            return b"" if report is None else self._framed(report.number, report.message)
+            return b"" if report is None else self._framed(report.number, report.kind, report.body)
         number = self._numbering.take_own()
         if number is None:
             return b""
@@ -278,7 +295,7 @@ class Session:
         if own.kind == kinds.LOGOUT:
             self.has_logged_out = True
             self.close("the service sent a Logout")
-        return self._framed(number, own)
+        return self._framed(number, own.kind, encoded(own.body))
 
     def _next_own(self) -> Outgoing | None:
         while self._own:
@@ -305,19 +322,24 @@ class Session:
             self.log_out(str(error))
             return self._write_next()
         if report is not None and report.number == first:
-            message, made_at_ns, after = report.message, report.made_at_ns, first + 1
+            kind, body, made_at_ns, after = report.kind, report.body, report.made_at_ns, first + 1
         else:
             made_at_ns, after = self._now.wall_ns, stop if report is None else report.number
-            message = outgoing(kinds.SEQUENCE_RESET, (tags.GAP_FILL_FLAG, "Y"), (tags.NEW_SEQ_NO, after))
+            kind, body = kinds.SEQUENCE_RESET, encoded(written([(tags.GAP_FILL_FLAG, "Y"), (tags.NEW_SEQ_NO, after)]))
         self._resend, self._reports_at_s = range(after, stop), -inf
         # Engines refuse an OrigSendingTime after the SendingTime, and log time may be ahead of this clock.
         first_time = time_text(min(made_at_ns, self._now.wall_ns))
-        return self._framed(first, message, written([(tags.POSS_DUP_FLAG, "Y"), (tags.ORIG_SENDING_TIME, first_time)]))
+        more_header = written([(tags.POSS_DUP_FLAG, "Y"), (tags.ORIG_SENDING_TIME, first_time)])
+        return self._framed(first, kind, encoded(more_header) + body)
 
-    def _framed(self, number: int, message: Outgoing, more_header: str = "") -> bytes:
-        self._sent_at_s = self._now.monotonic_s
-        numbered = f"{tags.MSG_TYPE}={message.kind}{SOH}{self._comp_ids}{tags.MSG_SEQ_NUM}={number}{SOH}"
-        return framed(f"{numbered}{tags.SENDING_TIME}={time_text(self._now.wall_ns)}{SOH}{more_header}{message.body}")
+    def _framed(self, number: int, kind: str, body: bytes) -> bytes:
+        if not self._time_text:
+            self._sent_at_s, self._time_text = self._now.monotonic_s, time_text(self._now.wall_ns).encode()
+        return framed_bytes(
+            b"35=%b\x01%b"  # MsgType
+            b"34=%b\x01"  # MsgSeqNum
+            b"52=%b\x01%b" % (kind.encode(), self._comp_ids, digits_of(number), self._time_text, body)  # SendingTime
+        )
 
     # Timers.
 
@@ -403,11 +425,12 @@ class Session:
         is_told = False
         try:
             self._sender, self._target = message.name(tags.SENDER_COMP_ID), message.name(tags.TARGET_COMP_ID)
-            self._comp_ids = written([(tags.SENDER_COMP_ID, self._target), (tags.TARGET_COMP_ID, self._sender)])
+            comp_ids = written([(tags.SENDER_COMP_ID, self._target), (tags.TARGET_COMP_ID, self._sender)])
+            self._comp_ids = encoded(comp_ids)
             is_told = purpose_of(self._target, self._comp_id) is Purpose.MARKET_DATA
             is_told = is_told or message.whole(tags.MSG_SEQ_NUM) == 1
             self._decide(read_logon(message, self._comp_id))
-            check_sending_time(message, self._now.wall_ns, self._now.wall_ns)
+            _sending_time(message, self._now.wall_ns, self._now.wall_ns)
         except FieldError as error:
             self._state = _DECIDING
             self._refuse(f"Logon refused: {error}", 1 if is_told else None)
@@ -426,7 +449,7 @@ class Session:
         except FieldError as error:
             self.log_out(str(error))
             return
-        is_reset = message.kind == kinds.SEQUENCE_RESET and message.fields.get(tags.GAP_FILL_FLAG, "N") == "N"
+        is_reset = message.kind == kinds.SEQUENCE_RESET and message.unchecked(tags.GAP_FILL_FLAG) in (None, "N")
         expected = self.next_incoming
         if number == expected and not is_reset:
             self.next_incoming += 1  # A rejected message counts too.
@@ -458,10 +481,11 @@ class Session:
                 service.reject(reject, self.next_incoming)
 
     def _check_header(self, message: Message) -> None:
-        for tag, wanted in ((tags.SENDER_COMP_ID, self._sender), (tags.TARGET_COMP_ID, self._target)):
-            if message.text(tag) != wanted:
-                raise FieldError(tag, WRONG_COMP_ID, f"must be {wanted}, as in the Logon")
-        sent_ns = check_sending_time(message, self._unread_since_ns, self._now.wall_ns)
+        if message.text(tags.SENDER_COMP_ID) != self._sender:
+            raise FieldError(tags.SENDER_COMP_ID, WRONG_COMP_ID, f"must be {self._sender}, as in the Logon")
+        if message.text(tags.TARGET_COMP_ID) != self._target:
+            raise FieldError(tags.TARGET_COMP_ID, WRONG_COMP_ID, f"must be {self._target}, as in the Logon")
+        sent_ns = _sending_time(message, self._unread_since_ns, self._now.wall_ns)
         is_resent = message.flag(tags.POSS_DUP_FLAG) and message.kind != kinds.SEQUENCE_RESET
         if is_resent and message.time(tags.ORIG_SENDING_TIME) > sent_ns:
             raise FieldError(tags.ORIG_SENDING_TIME, WRONG_TIME, "is later than SendingTime (52)")
@@ -486,7 +510,7 @@ class Session:
         elif kind == kinds.LOGON:
             self.log_out("this session is logged on already; to reset its numbers, send a Logon with 141=Y")
         elif kind in (kinds.REJECT, kinds.BUSINESS_MESSAGE_REJECT):
-            told = f"{message.fields.get(tags.REF_SEQ_NUM, '?')}: {message.fields.get(tags.TEXT, 'no text')}"
+            told = f"{message.unchecked(tags.REF_SEQ_NUM) or '?'}: {message.unchecked(tags.TEXT) or 'no text'}"
             self.notes.append(f"the client rejected message {told[:_MAX_NOTE_CHARACTERS]}")
         elif not _is_kind(kind):
             raise FieldError(tags.MSG_TYPE, WRONG_KIND, "is not a valid MsgType")

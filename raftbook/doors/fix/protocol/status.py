@@ -77,7 +77,7 @@ def with_order(refusal: Refusal, exchange: Exchange, session_id: int) -> Refusal
     return refusal._replace(order=id_and_status(order))
 
 
-def _optional(message: Message, tag: str) -> str | None:
+def _optional(message: Message, tag: int) -> str | None:
     return message.name(tag) if message.has(tag) else None
 
 

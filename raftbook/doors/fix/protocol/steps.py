@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from raftbook.doors.fix.protocol.service import Log
 from raftbook.vocabulary.commands import Command, SessionCommand, SessionRequest, SessionStep
@@ -25,7 +25,7 @@ class Steps:
         self._account = account
         self._waiting: list[tuple[SessionCommand | LateStep, Command | None]] = []
         """The node has not taken these yet."""
-        self._entered: deque[int] = deque()
+        self._entered: deque[range] = deque()
         """The sequences of those that are not executed yet."""
 
     def add(self, step: SessionCommand | LateStep) -> int:
@@ -42,10 +42,13 @@ class Steps:
     def review(self) -> None:
         """It needs no events, so a snapshot may cover the steps."""
         executed = self._log.exchange.watermarks.get(self._log.origin, 0)
-        while self._entered and self._entered[0] <= executed:
-            self._entered.popleft()
-            self.executed_count += 1
-            self.outstanding -= 1
+        while self._entered and self._entered[0].start <= executed:
+            sequences = self._entered.popleft()
+            count = min(len(sequences), executed + 1 - sequences.start)
+            if count < len(sequences):
+                self._entered.appendleft(sequences[count:])
+            self.executed_count += count
+            self.outstanding -= count
         self._enter()
 
     def drop_waiting(self) -> bool:
@@ -64,13 +67,14 @@ class Steps:
         """If the node has no room for all, they enter one by one."""
         while self._waiting:
             steps = self._ready(1 if self.is_waiting else len(self._waiting))
-            sequences: Sequence[int] = self._log.enter(self._account, steps) if steps else range(0)
+            sequences = self._log.enter(self._account, steps) if steps else range(0)
             if not sequences:
                 self.is_waiting = True
                 if len(steps) <= 1:
                     return
-            del self._waiting[: len(sequences)]
-            self._entered.extend(sequences)
+            else:
+                del self._waiting[: len(sequences)]
+                self._entered.append(sequences)
         self.is_waiting = False
 
     def _ready(self, most: int) -> list[SessionStep]:
