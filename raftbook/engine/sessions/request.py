@@ -48,6 +48,8 @@ class RequestOfSession:
             at = self._read_up_to_terms(raw, begin + 4)
         except (ValueError, IndexError):
             return False
+        if at >= end:  # Compiled, a slice that ends before its start raises.
+            return False
         key = raw[at:end]
         terms = self._known_terms.get(key)
         if terms is None:
