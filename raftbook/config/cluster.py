@@ -321,8 +321,8 @@ class Config(Struct, frozen=True, kw_only=True):
     assets: tuple[AddAsset, ...] = ()
     """The assets of a new cluster: what accounts can have. To add one later, use `raftbook asset add`.
 
-    `decimals` can never change. Prices times quantities must fit it exactly: with a tick size of 0.01 and a lot size of
-    0.001, the asset that is paid needs at least 5.
+    `decimals` cannot change once the asset is in use. Prices times quantities must fit it exactly: with a tick size of
+    0.01 and a lot size of 0.001, the asset that is paid needs at least 5.
     """
     instruments: tuple[AddInstrument, ...] = ()
     """The instruments of a new cluster. To add one later, use `raftbook instrument add`.
