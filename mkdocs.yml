@@ -2,7 +2,7 @@
 # it is written. What can be said by the program itself stands in no page: docs/hooks/pages.py puts it there.
 
 site_name: raftbook
-site_description: A small exchange in Python - test a trading program, run a venue that survives a dead machine, or simulate a market.
+site_description: A small exchange in Python - run a venue that survives a dead machine, test a trading program, or let a class trade.
 site_url: ""
 copyright: MIT licensed
 docs_dir: docs
@@ -98,28 +98,44 @@ validation:
 nav:
   - Home: index.md
   - Get started:
-      - sandbox.md
-      - in-memory.md
       - quick-start.md
-      - prediction-market.md
-      - power.md
-      - three-machines.md
-      - group.md
       - concepts.md
       - promises.md
-  - Use:
-      - order-semantics.md
-      - money.md
-      - linked-orders.md
-      - schedules.md
-      - contracts.md
-      - history.md
-      - python-client.md
       - page.md
       - terminal.md
       - order-files.md
-      - engine.md
+  - Run a venue:
+      - Markets:
+          - prediction-market.md
+          - power.md
+          - money.md
+          - schedules.md
+          - contracts.md
+          - operating/daily-work.md
+          - operating/page.md
+      - Machines:
+          - operating/index.md
+          - three-machines.md
+          - operating/security.md
+          - operating/reverse-proxy.md
+          - operating/monitoring.md
+          - operating/members.md
+          - operating/rolling-upgrade.md
+          - operating/backup-and-restore.md
+          - operating/capacity.md
+          - operating/sharding.md
+      - Emergencies:
+          - operating/replacing-a-machine.md
+          - operating/lost-majority.md
+          - operating/disk-full.md
+  - Write a program:
+      - sandbox.md
+      - in-memory.md
+      - python-client.md
+      - linked-orders.md
+      - history.md
       - fix.md
+      - engine.md
       - Programs for Binance:
           - binance/index.md
           - binance/failures.md
@@ -131,21 +147,9 @@ nav:
           - binance/binance-sdk-spot.md
           - binance/binance-connector.md
           - binance/cryptofeed.md
-  - Operate:
-      - operating/index.md
-      - operating/daily-work.md
-      - operating/members.md
-      - operating/rolling-upgrade.md
-      - operating/replacing-a-machine.md
-      - operating/backup-and-restore.md
-      - operating/lost-majority.md
-      - operating/disk-full.md
-      - operating/security.md
-      - operating/reverse-proxy.md
-      - operating/monitoring.md
-      - operating/capacity.md
-      - operating/sharding.md
+  - Teach: group.md
   - Reference:
+      - order-semantics.md
       - reference/commands.md
       - reference/http.md
       - reference/websocket.md
@@ -153,6 +157,7 @@ nav:
       - reference/configuration.md
       - reference/python-client.md
       - reference/errors.md
+      - changelog.md
   - Inside:
       - architecture.md
       - pysyncobj.md
@@ -160,4 +165,3 @@ nav:
       - benchmarks.md
       - comparison.md
       - contributing.md
-      - changelog.md

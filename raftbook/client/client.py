@@ -534,7 +534,7 @@ class RaftbookClient:
         """Returns orders by ascending order id: those that have not ended, or those with `status`.
 
         `status` is "open", "filled", "canceled", "expired", "untriggered", "inactive" or "all". Of those that have
-        ended, nodes remember the last 10,000 of each account; `history` has older ones. The client fetches pages of
+        ended, nodes remember the last 500,000 of all accounts; `history` has older ones. The client fetches pages of
         10,000 orders; several pages may show the state at different log indexes.
         """
         parameters = {"account": account, "symbol": symbol, "side": side, "status": status}

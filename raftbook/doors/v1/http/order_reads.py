@@ -135,7 +135,7 @@ class OrderReadHandlers(Handlers):
     async def list_orders(self, request: Request, query: Query) -> Reading | Answer:
         """Orders by rising order id. Without `status`, the answer has all orders that have not ended.
 
-        The exchange remembers the last 10,000 orders of an account that have ended. The history has older ones, in the
+        The exchange remembers the last 500,000 ended orders of all accounts. The history has older ones, in the
         order in which they ended: with the status `closed`, or if you set `sort`, `cursor` or a time.
 
         Without `account`, the answer has the orders of all accounts that the caller's key is for.
