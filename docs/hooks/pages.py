@@ -47,13 +47,12 @@ GENERATORS: Final[Mapping[str, Callable[[], str]]] = {
 
 PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "CHANGELOG.md": "changelog.md",
-    "docs/promises.md": "promises.md",
     "raftbook/ARCHITECTURE.md": "architecture.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
     "raftbook/replication/PYSYNCOBJ.md": "pysyncobj.md",
     "raftbook/simulation/DESIGN.md": "simulator.md",
 }
-"""Where on the site a file of the project stands, for the links between such files."""
+"""The pages of the files outside docs/, for links to them."""
 
 LANGUAGES: Final[Mapping[str, str]] = {
     ".json": "json",
@@ -114,9 +113,12 @@ def included(file: str, *, into: str, where: str) -> str:
             return match.group(0)
         linked, _, anchor = target.partition("#")
         linked_file = os.path.relpath(path.parent / linked, PROJECT_FOLDER)
-        if linked_file not in PAGE_OF_FILE:
+        linked_page = (
+            linked_file.removeprefix("docs/") if linked_file.startswith("docs/") else PAGE_OF_FILE.get(linked_file)
+        )
+        if linked_page is None:
             raise PluginError(f"{where}: {linked_file}, to which it links, is no page; name one in {__file__}")
-        page = os.path.relpath(PAGE_OF_FILE[linked_file], Path(into).parent)
+        page = os.path.relpath(linked_page, Path(into).parent)
         return f"[{words}]({page}{'#' if anchor else ''}{anchor})"
 
     return _LINK.sub(lead, _TITLE.sub("", path.read_text(encoding="utf-8")))
