@@ -1,5 +1,5 @@
 # The documentation. `make docs` builds it into site/, which needs no server and no network; `make docs-serve` shows it while
-# it is written. What can be said by the program itself stands in no page: docs/hooks/pages.py puts it there.
+# it is written. tools/generate.py writes the references into their pages, and docs/hooks/pages.py includes other files.
 
 site_name: raftbook
 site_description: A small exchange in Python - run a venue that survives a dead machine, test a trading program, or let a class trade.
@@ -17,7 +17,6 @@ hooks:
 
 watch:
   - raftbook
-  - cli
   - CHANGELOG.md
 
 theme:

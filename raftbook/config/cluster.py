@@ -3,7 +3,7 @@
 Each field declares its own limits, and an example if an error message needs one. checks.py has the rules between
 several fields. Code that gets a Config can rely on all of them.
 
-docs/hooks/configuration_reference.py generates the configuration reference from the docstrings and comments below.
+tools/references/configuration.py generates the configuration reference from the docstrings and comments below.
 """
 
 from __future__ import annotations

@@ -17,6 +17,7 @@ from mkdocs.exceptions import PluginError
 from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.binance.clients.environments import CLIENTS
 from tests.support.documented_commands import steps_of
+from tools import references
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -50,11 +51,10 @@ def site(tmp_path_factory):
 
 
 @pytest.fixture
-def hooks(monkeypatch):
-    """The modules of docs/hooks, as mkdocs finds them."""
+def hook(monkeypatch):
+    """docs/hooks/pages.py, as mkdocs finds it."""
     monkeypatch.syspath_prepend(str(HOOKS))
-    names = ("client_reference", "command_reference", "configuration_reference", "http_reference", "pages")
-    return SimpleNamespace(**{name: importlib.import_module(name) for name in names})
+    return importlib.import_module("pages")
 
 
 def test_links_and_anchors_that_lead_nowhere_end_the_build(tmp_path):
@@ -94,30 +94,30 @@ def test_search_knows_the_pages_without_a_server(site):
     assert "raftbook node rebuild" in index
 
 
-def test_every_command_option_endpoint_and_key_is_in_its_reference(site, hooks):
+def test_every_command_option_endpoint_and_key_is_in_its_reference(site):
     commands = text_of(site, "reference/commands.html")
-    names = hooks.command_reference.command_names()
+    names = references.commands.command_names()
     assert {"raftbook submit", "raftbook node rebuild", "raftbook log replay", "raftbook certs renew"} <= set(names)
     for name in names:
         assert f'id="{name.replace(" ", "-")}"' in commands
     assert "--self-trade-prevention" in commands
 
     configuration = text_of(site, "reference/configuration.html")
-    reference = hooks.configuration_reference
+    reference = references.configuration
     keys = [key for _, kind in reference.tables() for key in reference.keys_of(kind)]
     assert {"heartbeat_s", "intake_max_items", "peer_address"} <= set(keys)
     for key in keys:
         assert f"<code>{key}</code>" in configuration
 
     http = text_of(site, "reference/http.html")
-    for path, methods in hooks.http_reference.openapi_document()["paths"].items():
+    for path, methods in references.http.openapi_document()["paths"].items():
         for method in methods:
             assert f"{method.upper()} {path}" in http
 
 
-def test_every_type_of_the_client_is_explained_in_its_reference(site, hooks):
+def test_every_type_of_the_client_is_explained_in_its_reference(site):
     page = text_of(site, "reference/python-client.html")
-    reference = hooks.client_reference.render()
+    reference = references.client.render()
     types = set(re.findall(r"\]\(#(\w+)\)", reference))
     assert {"order", "report", "orderbook", "commandlike", "readoptions", "verification", "indication"} <= types
     assert [name for name in types if f'id="{name}"' not in page] == []
@@ -125,10 +125,8 @@ def test_every_type_of_the_client_is_explained_in_its_reference(site, hooks):
         assert f"<code>{field}</code>" in page
 
 
-def test_every_name_of_the_client_has_a_description(hooks):
-    reference = re.sub(
-        r"^(```.*?^```|Types: .*?)$", "", hooks.client_reference.render(), flags=re.MULTILINE | re.DOTALL
-    )
+def test_every_name_of_the_client_has_a_description():
+    reference = re.sub(r"^(```.*?^```|Types: .*?)$", "", references.client.render(), flags=re.MULTILINE | re.DOTALL)
     sections = re.split(r"^#{2,4} ", reference, flags=re.MULTILINE)[1:]
     titles = ("Clients", "What methods return", "Documents")
     assert len(sections) > 100
@@ -141,32 +139,43 @@ def test_the_rules_of_matching_are_those_of_the_engine(site):
         assert f"<code>{reason}</code>" in page
 
 
-def test_every_code_of_a_problem_is_explained(hooks):
+def test_every_code_of_a_problem_is_explained():
     """Refusals have reasons, which the semantics explain; whatever else may be answered stands in the table."""
     told = (PROJECT_FOLDER / "docs" / "reference" / "errors.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (`[^|]+`) \| (\d{3}) \|", told, re.MULTILINE)
     explained = {(code, int(status)) for cell, status in rows for code in re.findall(r"`([a-z_0-9]+)`", cell)}
     possible = {
         (code, status)
-        for code, statuses in hooks.http_reference.problem_codes().items()
+        for code, statuses in references.http.problem_codes().items()
         for status in statuses
         if status != 409
     }
     assert possible - explained == set()
 
 
-def test_a_marker_that_names_nothing_ends_the_build(hooks):
+def test_a_part_of_a_page_is_written_anew_and_the_rest_stays():
+    begin, end = "<!-- tools/generate.py: refusals -->", "<!-- tools/generate.py: end -->"
+    page = references.filled(f"before\n{begin}\nold text\n{end}\nbetween\n{begin}\n{end}\nafter\n")
+    part = f"{begin}\n\n{references.http.render_refusals()}\n\n{end}"
+    assert page == f"before\n{part}\nbetween\n{part}\nafter\n"
+    assert references.filled(page) == page
+    with pytest.raises(ValueError, match="there is no part refusal;"):
+        references.filled(page.replace(": refusals", ": refusal"))
+    for without_end in (f"{begin}\ntext\n", f"{begin}\ntext\n{begin}\n{end}\n"):
+        with pytest.raises(ValueError, match="each part needs the line"):
+            references.filled(without_end)
+
+
+def test_a_marker_that_names_nothing_ends_the_build(hook):
     page = SimpleNamespace(file=SimpleNamespace(src_uri="concepts.md"))
 
     def rendered(markdown: str) -> str:
-        return hooks.pages.on_page_markdown(markdown, page=page, config=None)
+        return hook.on_page_markdown(markdown, page=page, config=None)
 
-    assert rendered("words <!-- words -->") == "words <!-- words -->"
-    assert "### raftbook submit" in rendered("<!-- generate: commands -->")
-    with pytest.raises(PluginError, match="there is no such reference"):
-        rendered("<!-- generate: comands -->")
+    assert rendered("[words](money.md)") == "[words](money.md)"
+    assert "<svg" in rendered('![An order](assets/way-of-an-order.svg "inline")')
     with pytest.raises(PluginError, match="no such file"):
-        rendered("<!-- include: raftbook/engine/SEMANTIC.md -->")
+        rendered('[The rules](../raftbook/engine/SEMANTIC.md "include")')
     assert rendered('[The rules](../deploy/alerts.yml "code")').startswith("```yaml\n# Alert rules")
     with pytest.raises(PluginError, match="no such file"):
         rendered('[The rules](../deploy/alert.yml "code")')
@@ -179,18 +188,17 @@ def test_the_page_of_a_client_of_binance_shows_the_program_that_is_tested():
         assert marker in page.read_text(encoding="utf-8")
 
 
-def test_links_of_an_included_file_lead_to_pages(hooks, tmp_path, monkeypatch):
-    pages = hooks.pages
-    monkeypatch.setattr(pages, "PROJECT_FOLDER", tmp_path)
+def test_links_of_an_included_file_lead_to_pages(hook, tmp_path, monkeypatch):
+    monkeypatch.setattr(hook, "PROJECT_FOLDER", tmp_path)
     folder = tmp_path / "raftbook"
     folder.mkdir()
     file = folder / "ARCHITECTURE.md"
     file.write_text("# Title\n\nsee [rules](engine/SEMANTICS.md#orders), [there](https://x.y), [here](#below)\n")
-    included = pages.included("raftbook/ARCHITECTURE.md", into="inside/architecture.md", where="")
+    included = hook.included("raftbook/ARCHITECTURE.md", into="inside/architecture.md", where="")
     assert included == "see [rules](../order-semantics.md#orders), [there](https://x.y), [here](#below)\n"
     file.write_text("# Title\n\n[code](engine/trading/matching.py)\n")
     with pytest.raises(PluginError, match=r"raftbook/engine/trading/matching.py, to which it links, is no page"):
-        pages.included("raftbook/ARCHITECTURE.md", into="architecture.md", where="")
+        hook.included("raftbook/ARCHITECTURE.md", into="architecture.md", where="")
 
 
 def test_the_readme_shows_commands_that_run():

@@ -55,7 +55,7 @@ def _section(name: str, command: Any, shared: list[str]) -> str:
     arguments = [parameter for parameter in command.params if parameter.param_type_name == "argument"]
     options = _options(command)
     usage = " ".join([name, *(_usage(argument) for argument in arguments), *(["[OPTIONS]"] if options else [])])
-    rows = [f"| `{_metavar(argument)}` | {_explained(argument)} |" for argument in arguments]
+    rows = [f"| {_choices(_metavar(argument))} | {_explained(argument)} |" for argument in arguments]
     rows += [_row(option) for option in options if _row(option) not in shared]
     lines = [f"### {name}", "", _prose(inspect.cleandoc(command.help or "")), "", "```text", usage, "```", ""]
     if rows:
@@ -92,7 +92,14 @@ def _declared(option: Any) -> str:
     if option.is_flag:
         return names
     metavar = option.metavar or option.name.upper()
-    return f"{names} `{metavar}`"
+    return f"{names} {_choices(metavar)}"
+
+
+def _choices(metavar: str) -> str:
+    """As code, but without bars: most readers of Markdown take them for the end of a cell."""
+    if "|" not in metavar:
+        return f"`{metavar}`"
+    return " or ".join(f"`{choice}`" for choice in metavar.strip("[]").split("|"))
 
 
 def _explained(parameter: Any) -> str:

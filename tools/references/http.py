@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import inspect
 import re
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
@@ -172,8 +173,10 @@ def _codes(codes: list[str]) -> str:
 
 def _schema_section(name: str, schema: Json) -> list[str]:
     lines = [f"### {name}", ""]
-    if "description" in schema:
-        lines += [schema["description"], ""]
+    # Before Python 3.13, a docstring keeps its indentation. A named tuple without one gets its signature.
+    description = inspect.cleandoc(schema.get("description", ""))
+    if not re.fullmatch(r"\w+\(.*\)", description):
+        lines += [description, ""]
     if "properties" in schema:
         return [*lines, *_properties(schema)]
     return [*lines, _type(schema), ""]

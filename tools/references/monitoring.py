@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import typing
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -62,7 +63,10 @@ def _figures(kind: Any) -> Any:
 
 
 def _nothing(hint: Any) -> object:
-    return None if type(None) in typing.get_args(hint) else (typing.get_origin(hint) or hint)()
+    if type(None) in typing.get_args(hint):
+        return None
+    kind = typing.get_origin(hint) or hint
+    return {} if kind is Mapping else kind()
 
 
 def _plain(text: str) -> str:

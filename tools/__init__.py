@@ -1,0 +1,1 @@
+"""What developers run. It is no part of the package."""
