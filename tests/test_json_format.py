@@ -549,21 +549,29 @@ def test_a_quantity_that_is_no_number_above_zero_is_refused(text, problem):
         (
             '{"op":"set_status","symbol":"A","status":"open"}',
             "status",
-            "status: unknown value 'open'; expected trading, halted, closed or auction",
+            "status: unknown value 'open'; expected trading, halted, closed, auction or ended",
         ),
-        ('{"op":"set_status","symbol":"A","status":1}', "status", "got int; expected trading, halted, closed or auct"),
-        ('{"op":"set_status","symbol":"A"}', "status", "status: missing; expected trading, halted, closed or auction"),
+        (
+            '{"op":"set_status","symbol":"A","status":1}',
+            "status",
+            "got int; expected trading, halted, closed, auction or ended",
+        ),
+        (
+            '{"op":"set_status","symbol":"A"}',
+            "status",
+            "status: missing; expected trading, halted, closed, auction or ended",
+        ),
         (
             '{"op":"uncross","symbol":"A","status":"halted"}',
             "status",
-            "status: unknown value 'halted'; expected trading or closed$",
+            "status: unknown value 'halted'; expected trading, closed or auction$",
         ),
-        ('{"op":"uncross","symbol":"A","status":1}', "status", "status: got int; expected trading or closed$"),
+        ('{"op":"uncross","symbol":"A","status":1}', "status", "status: got int; expected trading, closed or auction$"),
         ('{"op":"uncross"}', "symbol", "symbol: missing"),
         (
             '{"op":"uncros","symbol":"A"}',
             "op",
-            "op: .*expected one of new, cancel, .*, new_list$",
+            "op: .*expected one of new, cancel, .*, clear_book$",
         ),
         ('{"op":"new","symbol":"A","quantity":' + "[" * 16_000, None, "nested too deeply"),
         ("[" * 10_000_000, None, "at most 16384 bytes"),
@@ -596,8 +604,8 @@ def test_a_time_in_force_that_is_not_said(fields, time_in_force):
 
 def test_the_uncross_of_a_path_is_held_to_what_may_follow_an_auction():
     assert command_from_json('{"symbol":"A","status":"closed"}', "uncross") == Uncross("A", TradingStatus.CLOSED)
-    for status in ("auction", 7):
-        with pytest.raises(InvalidCommandError, match=r"expected trading or closed$"):
+    for status in ("ended", 7):
+        with pytest.raises(InvalidCommandError, match=r"expected trading, closed or auction$"):
             command_from_json(json.dumps({"symbol": "A", "status": status}), "uncross")
 
 
@@ -1260,7 +1268,7 @@ def test_an_instrument_as_json_tells_its_assets_and_fees():
     limits = (None,) * 6
     backed = Instrument("ACME", 2, 1, 5, 10, *limits, SelfTradePrevention.NONE, "ACME", "USD", -500, 0, "venue", 50_000)
     told = instrument_to_json(backed, TradingStatus.TRADING)
-    of_money = [told.get(name) for name in Instrument._fields[12:]]
+    of_money = [told.get(name) for name in Instrument._fields[12:19]]
     assert of_money == ["ACME", "USD", "-0.0500", "0.0000", "venue", "50.000", None]
     received = backed._replace(fee_asset=FeeAsset.RECEIVED)
     assert instrument_to_json(received, TradingStatus.TRADING)["fee_asset"] == "received"

@@ -34,9 +34,10 @@ from tests.engine.exchanges import (
     listed_exchange,
     rich_exchange,
     trading_exchange,
+    venue_exchange,
 )
 
-SOURCE = Path(invariants.__file__).with_name("invariants.py")
+SOURCES = [Path(invariants.__file__).with_name(name) for name in ("invariants.py", "money_invariants.py")]
 
 
 class TestCheck:
@@ -411,6 +412,50 @@ class TestCheck:
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exchange.check()
 
+    @pytest.mark.parametrize(
+        ("broken", "invariant"),
+        [
+            ("exchange.timetable.steps.clear()", "the timetable has its next step"),
+            ("exchange.journal.time = 61 * 10**9", "each step was taken when its time had come"),
+            ("end_power()", "an instrument that has ended has no orders"),
+            ("rain.volatile_since = 0", "a volatility auction is an auction that has begun"),
+            ("older.books['ACME'].listing.is_contract = True; older.check()", "contracts need feature level 4"),
+            ("exchange.timetable.add_unpaid(rain)", "each settled contract with holders waits to be paid"),
+            ("alice.balance = bob.balance", "a position knows the balance of its account"),
+            ("alice.held += 1", "a position holds what its orders need"),
+            ("alice.has_traded = False", "a position comes from trades or live orders"),
+            ("alice.quantity = 2**63 - 1", "a position fits 64 bits, whatever its orders trade"),
+            ("lot_of_two(); alice.quantity = 3", "a position is a multiple of the lot"),
+            ("del contract.positions['alice']", "an account with live orders has a position"),
+            ("contract.holders.pop()", "each account that has traded waits for its turn"),
+            ("power.last_trade = -1", "positions come from trades"),
+            ("alice.quantity += 1", "the positions add up to zero"),
+            ("contract.open_interest += 1", "the open interest is the sum of the long positions"),
+            ("contract.collateral += 1", "the collateral is what the positions are owed"),
+            ("rain.last_trade = 10", "the last price is below the cap"),
+            ("rain.listing.contract.settlement_price = 11", "a settled contract has ended, at one of its prices"),
+            ("contract.width = 20", "its prices are below the cap"),
+            ("exchange.registry.find('alice', 'low').exposure = None", "its position knows what it can cost"),
+        ],
+    )
+    def test_it_names_the_broken_invariant_of_a_venue(self, broken, invariant):
+        exchange = venue_exchange()
+        power, rain = exchange.books["POWER"], exchange.books["RAIN"]
+        contract = power.listing.contract
+
+        def lot_of_two():
+            exchange.instruments["POWER"] = power.listing.instrument = power.instrument._replace(lot_size=2)
+
+        def end_power():
+            power.change_status(TradingStatus.ENDED)
+            exchange.journal.auctions.clear()
+            exchange.timetable.steps.clear()
+
+        names = {"exchange": exchange, "power": power, "rain": rain, "contract": contract, **contract.positions}
+        names |= {"lot_of_two": lot_of_two, "end_power": end_power, "older": trading_exchange()}
+        with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
+            exec(f"{broken}; exchange.check()", names)
+
 
 def test_every_invariant_is_seen_to_break():
     """Each is named by what one of the broken states of TestCheck expects."""
@@ -421,15 +466,17 @@ def test_every_invariant_is_seen_to_break():
             TestCheck.test_it_names_the_broken_invariant_of_the_rarer_kinds,
             TestCheck.test_it_names_the_broken_invariant_of_money,
             TestCheck.test_it_names_the_broken_invariant_of_level_4,
+            TestCheck.test_it_names_the_broken_invariant_of_a_venue,
         )
         for mark in test.pytestmark
         for _, complaint in mark.args[1]
     ]
     required = [
         ast.unparse(node.args[-1])
-        for node in ast.walk(ast.parse(SOURCE.read_text()))
+        for source in SOURCES
+        for node in ast.walk(ast.parse(source.read_text()))
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)
-        if node.func.id in ("_require", "_broken", "_broken_by")
+        if node.func.id in ("require", "broken", "broken_by")
         # Two of them pass on what they were told.
         if not any(isinstance(name, ast.Name) and name.id == "invariant" for name in ast.walk(node.args[-1]))
     ]

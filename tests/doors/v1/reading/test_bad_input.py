@@ -400,7 +400,7 @@ async def test_what_is_allowed_is_listed_whole(http, service, field, members):
 
 async def test_the_trading_statuses_and_the_statuses_of_orders_are_listed_whole(http, service):
     problem = await refused(http, service, "PATCH", "/v1/instruments/ACME", json={"status": "xyz"})
-    assert "expected trading, halted, closed or auction" in problem["detail"]
+    assert "expected trading, halted, closed, auction or ended" in problem["detail"]
     problem = await refused(http, service, "POST", "/v1/instruments/ACME/uncross", json={"status": "xyz"})
     assert "expected trading or closed" in problem["detail"]
     problem = await refused(http, service, "GET", "/v1/orders?status=xyz")
