@@ -122,6 +122,8 @@ def import_(
         for note in roster.notes:
             tell(note)
         keys = await _keys(client, roster, access.api_key)
+        if keys:
+            _check_page_url(page_url or client.url)
         if not dry_run:
             await _send(client, roster, keys)
         return roster, keys, page_url or client.url
@@ -135,6 +137,7 @@ def import_(
             if person.account not in foreign
         ]
         if draft is not None and links:
+            path = _unused(path) if foreign else path  # The old sheet may have cards that nobody can print again.
             draft.write_text(sheet_of(links), encoding="utf-8")
             draft.replace(path)
     rows = [msgspec.to_builtins(person) for person in roster.people]
@@ -156,6 +159,15 @@ def import_(
         tell("the cards have no keys, since you gave no admin key; everybody can trade for every account")
     if is_loopback(urlsplit(url).hostname or ""):
         tell(f"the links lead to {url}, which only this machine can reach; for phones, give --page-url")
+
+
+def _unused(path: Path) -> Path:
+    """The name itself, or the first free one of people-cards-2.html, people-cards-3.html and so on."""
+    found, number = path, 1
+    while found.exists():
+        number += 1
+        found = path.with_stem(f"{path.stem}-{number}")
+    return found
 
 
 def _check_page_url(url: str) -> None:
@@ -236,6 +248,7 @@ async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, Personal
                     "deposit" if command["op"] == "deposit" else "key",
                     report.get("detail", report.get("reason")),
                 )
+                remedy = "leave it out of the roster, use `raftbook deposit`" if what == "deposit" else "correct that"
                 raise RaftbookError(
-                    f"the import stopped: the {what} of line {line} was refused ({why}); correct that, and {_AGAIN}"
+                    f"the import stopped: the {what} of line {line} was refused ({why}); {remedy}, and {_AGAIN}"
                 )

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 assert SetSchedule._fields[1:-1] == Schedule._fields, "the command has the fields of a schedule"
 
 _NEVER: Final = MAX_INTEGER + 1
+_MOST_AHEAD_NS: Final = 500 * DAY_NS
+"""How far a read looks for the next change. The longest run of holidays is shorter."""
 _WEEK_NS: Final = 8 * DAY_NS
 """Each day of the week begins within this time."""
 
@@ -178,6 +180,7 @@ def _coming_changes(book: OrderBook, calendar: Calendar, time: int) -> Iterator[
         yield calm_at, status
     # After the last holiday, a week without a change is followed by no other.
     last_holiday: int = max(calendar.schedule.holidays or (0,)) * DAY_NS
+    last_holiday = min(last_holiday, time + _MOST_AHEAD_NS)
     local, changed_at = calendar.next_local, time
     while phase_at < _NEVER and phase_at <= max(changed_at, last_holiday) + _WEEK_NS:
         following = calendar.phase_at(local).status

@@ -111,7 +111,7 @@ def read_roster(data: bytes, assets: Mapping[str, int], for_all: Sequence[str], 
 def mark_done(roster: Roster, earlier: Mapping[tuple[str, str], str], *, is_complete: bool) -> None:
     """`earlier` has the amounts of the deposits in the history, by account and reference.
 
-    Raises InvalidCommandError if the roster has another amount for one of them.
+    Raises InvalidCommandError if the roster has another amount for one of them, or if the history may lack one.
     """
     faults = []
     for person in roster.people:
@@ -125,8 +125,9 @@ def mark_done(roster: Roster, earlier: Mapping[tuple[str, str], str], *, is_comp
                 )
     _refuse(faults)
     if not is_complete and any(not deposit.is_done for person in roster.people for deposit in person.deposits):
-        roster.notes.append(
-            "the history of this node is incomplete; a deposit of an import more than 30 days ago may be paid again"
+        raise InvalidCommandError(
+            "the history of this node is incomplete, so a deposit of an earlier import could be paid again; import at "
+            "a node that has the whole history, or import without amounts and use `raftbook deposit`"
         )
 
 

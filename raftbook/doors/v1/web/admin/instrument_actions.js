@@ -47,10 +47,10 @@ export function halt(venue, { symbol }) {
   return venue.run([{ op: "set_status", symbol, status: "halted" }], `${symbol} is halted`);
 }
 
-/** Also those that are closed, since their schedule would open them. */
+/** Also those that are closed, if their schedule would open them. */
 export async function haltAll(venue) {
-  const listings = (await venue.read("/v1/instruments")).filter(({ status }) => status in OPEN_STATUSES);
-  if (listings.length === 0) throw new Error("all instruments are halted or have ended");
+  const listings = (await venue.read("/v1/instruments")).filter(({ status, schedule }) => status in OPEN_STATUSES && (status !== "closed" || schedule?.phases !== undefined));
+  if (listings.length === 0) throw new Error("all instruments are halted, closed or have ended");
   await ask(venue, {
     title: `Halt ${counted(listings.length, "instrument")}?`,
     text: "Orders stay, and can be canceled. No schedule ends a halt: you resume each instrument.",
