@@ -11,7 +11,9 @@ from dataclasses import dataclass
 
 import httpx
 import pytest
+from msgspec.structs import replace
 
+from raftbook.config.cluster import RankingConfig
 from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.v1.http.endpoint import EndpointRoute
 from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
@@ -21,7 +23,7 @@ from raftbook.vocabulary.types import Role
 from tests.binance.signing import Trader
 from tests.engine.script_commands import parse_command
 from tests.support.api_keys import creation_of, key_of
-from tests.support.memory_node import ORIGIN, MemoryNode
+from tests.support.memory_node import ORIGIN, MemoryNode, make_config
 from tests.support.money import SPOT
 from tests.support.sample_orders import order, sell
 from tests.support.server import with_binance
@@ -45,6 +47,9 @@ QUERIES = {
     "/v1/candles": ["symbol=S0"],
     "/v1/orders": ["", "account=alice", "account=u0", "status=all", "status=closed", "status=closed&limit=5"],
     "/v1/balances": ["", "account=u0"],
+    "/v1/positions": ["", "symbol=RAIN"],
+    "/v1/instruments/{symbol}/payout": ["price=1"],
+    "/v1/ranking": ["asset=USD"],
     "/v1/fills": ["", "limit=5"],
     "/v1/trades": ["", "limit=5"],
     "/v1/settlements": ["", "limit=5"],
@@ -119,10 +124,15 @@ async def market(size: int) -> MemoryNode:
     entries = [[command_from_json(dumps(document)) for document in step] for step in steps]
     entries.append([creation_of(key_of(Role.ADMIN, f"key{n:05}"), "*") for n in numbers])
     entries.append([parse_command("alice oto S0 id=list [buy 1 @ 1, sell @ 999]")])
-    service = MemoryNode()
+    units = "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"
+    entries.append([parse_command(f"instrument RAIN {units} quote=USD floor=0 cap=1")])
+    entries.append(
+        [parse_command(f"{who} 1 RAIN @ 0.50 id=r{n}") for n in numbers for who in (f"u{n} buy", "alice sell")]
+    )
+    service = MemoryNode(config=replace(make_config(), ranking=RankingConfig(enabled=True)))
     for commands in entries:
         assert all(report.execution.accepted for report in await service.submit(commands, wait_s=1))
-    assert service.state.exchange.journal.last_trade_id == 2 * size
+    assert service.state.exchange.journal.last_trade_id == 3 * size
     return service
 
 
@@ -182,7 +192,8 @@ async def work_of_reads(size: int) -> dict[str, Work]:
         signature = Trader(http, service, "alice").signed()
         for path in (*paths, *UNKNOWN):
             for query in QUERIES.get(path, [""]):
-                target = f"{path.format(**IN_PATHS)}?{query}&{signature if path in signed else ''}"
+                in_path = IN_PATHS | {"symbol": "RAIN"} if path.endswith("/payout") else IN_PATHS
+                target = f"{path.format(**in_path)}?{query}&{signature if path in signed else ''}"
                 with counted(works, f"{path}?{query}".removesuffix("?")) as work:
                     answer = await http.get(target, headers={"X-MBX-APIKEY": "alice"})
                 status = 404 if path in UNKNOWN else 409 if path.endswith(REFUSED) else 200
