@@ -100,7 +100,10 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     if reason == Reason.ACCOUNT_BLOCKED.value:
         return f"an administrator can unblock the account with `raftbook account unblock {account}`"
     if reason == Reason.INSTRUMENT_OPEN.value:
-        return f"stop its trading first, with `raftbook instrument halt {symbol}`"
+        return (
+            f"if it is in auction, let its orders trade first: `raftbook instrument uncross {symbol} --then closed`; "
+            f"otherwise stop its trading with `raftbook instrument halt {symbol}`"
+        )
     if reason == Reason.INVALID_ORDER.value:
         return _missing_option(command["orders"][0] if "orders" in command else command)
     # The report shows an order that is closed already, which says enough.

@@ -241,7 +241,8 @@ def parse_instrument_spec(text: str) -> AddInstrument:
         if not equals or not name or not value:
             raise InvalidCommandError(
                 f"instrument {text!r}: {assignment!r} must be name=value; "
-                "expected SYMBOL,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1"
+                "expected SYMBOL,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1; a title with a comma "
+                "needs --title"
             )
         if name in fields:
             raise InvalidCommandError(f"instrument {text!r}: {name} is given more than once; give it once", name)

@@ -77,3 +77,9 @@ def test_an_import_adds_only_what_is_missing(tmp_path, monkeypatch):
         assert keys()[1] == jose
         assert li not in keys()
         assert [one["balance"] for one in run("balances")] == ["1000.00"] * 3
+
+        before = sheet.read_text(encoding="utf-8")
+        roster.write_text("name\nJosé\nLate\n", encoding="utf-8")
+        assert imported(key=other_admin) == (1, 1)
+        assert sheet.read_text(encoding="utf-8") == before, "the other admin key cannot print these cards again"
+        assert "Late" in (tmp_path / "people-cards-2.html").read_text(encoding="utf-8")

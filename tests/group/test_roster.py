@@ -7,7 +7,7 @@ import re
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from raftbook.group.roster import read_roster
+from raftbook.group.roster import mark_done, read_roster
 from tests.order_files.made_workbooks import workbook
 
 ASSETS = {"USD": 2, "1INCH": 0}
@@ -23,6 +23,12 @@ def accounts(text):
 
 def amounts(text, *for_all):
     return [{one.asset: one.amount for one in person.deposits} for person in read(text, *for_all).people]
+
+
+def test_no_deposit_is_sent_that_an_incomplete_history_may_have_had():
+    mark_done(read("name\nJosé\n"), {}, is_complete=False)
+    with pytest.raises(InvalidCommandError, match="could be paid again"):
+        mark_done(read("name\nJosé\n", "5USD"), {}, is_complete=False)
 
 
 def test_the_names_of_accounts_never_change():
