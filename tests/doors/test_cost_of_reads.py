@@ -54,7 +54,7 @@ QUERIES = {
     "/v1/trades": ["", "limit=5"],
     "/v1/settlements": ["", "limit=5"],
     "/v1/transfers": ["", "limit=5"],
-    "/v1/ledger": ["account=alice", "account=u0", "account=venue&limit=5", "account=alice&asset=A0&limit=5"],
+    "/v1/ledger": ["account=alice&limit=1000", "account=u0", "account=venue&limit=5", "account=alice&asset=A0&limit=5"],
     "/v1/history": ["", "checksum_from=1"],
     "/v1/cluster/nodes/{node_id}/certificate": ["request=x"],
     "/api/v3/exchangeInfo": ["", "symbol=S0"],
