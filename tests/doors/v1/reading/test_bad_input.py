@@ -402,7 +402,7 @@ async def test_the_trading_statuses_and_the_statuses_of_orders_are_listed_whole(
     problem = await refused(http, service, "PATCH", "/v1/instruments/ACME", json={"status": "xyz"})
     assert "expected trading, halted, closed, auction or ended" in problem["detail"]
     problem = await refused(http, service, "POST", "/v1/instruments/ACME/uncross", json={"status": "xyz"})
-    assert "expected trading or closed" in problem["detail"]
+    assert "expected trading, closed or auction" in problem["detail"]
     problem = await refused(http, service, "GET", "/v1/orders?status=xyz")
     assert (
         "is not valid; expected open, filled, canceled, rejected, expired, untriggered, inactive, closed or all"
