@@ -948,8 +948,8 @@ def as_it_stands(event):
     fields = list(astuple(event))
     if isinstance(event, Rejection):
         fields[5] = [COMMAND_TYPES[type(event.command)], *without_later_fields(event.command)]
-    if isinstance(event, Trade) and event.taker_fee_asset is None:
-        fields = fields[: 16 if event.taker_fee is None else 18]
+    if isinstance(event, Trade):
+        fields = shortened(fields, (16, 18, 20, 22))
     if isinstance(event, InstrumentEvent):
         fields[5] = event.instrument[
             : max(place for place, value in enumerate(event.instrument, 1) if value is not None)
