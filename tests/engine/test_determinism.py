@@ -27,7 +27,7 @@ from raftbook.engine import (
 )
 from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import decode_entry, encode_entry, split_entry
+from raftbook.vocabulary import decode_command, decode_entry, encode_entry, split_entry
 from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from tests.engine.determinism import (
     DENSE_SEEDS,
@@ -118,9 +118,19 @@ def test_decoded_and_encoded_again_it_is_the_same_log(all_logs, expected, name):
         runs = [run._replace(raw_commands=tuple(map(encoded_again, run.raw_commands))) for run in runs]
         again.append(encode_entry(timestamp, runs))
         # What was never bytes must come to the same as what was.
-        machine.apply_entry(index, decode_entry(again[-1]))
+        entry, level = decode_entry(again[-1]), machine.exchange.feature_level
+        objects = [run._replace(commands=[at_level(command, level) for command in run.commands]) for run in entry.runs]
+        machine.apply_entry(index, entry._replace(runs=objects))
     assert digest_of_log(log._replace(raw_entries=tuple(again))) == expected[name].log
     assert (machine.chain_digest.hex(), machine.state_digest()) == expected[name][1:]
+
+
+def at_level(command, level):
+    """Below level 4, the log cannot have a price of zero or less. As an object, it would be `invalid_order`."""
+    prices = [getattr(command, name, None) for name in ("price", "stop_price")]
+    if any(price is not None and price.mantissa <= 0 for price in prices):
+        return decode_command(encode_logged(command), level)
+    return command
 
 
 def encoded_again(raw):
