@@ -132,7 +132,8 @@ class NaiveExchange(FundedRecords):
     def _go_to(self, time: int) -> None:
         while (due := next_step(self)) is not None and due[0] <= time:
             self.time, step, book = due
-            self._expire(self.time - 1)
+            if step is not Step.PHASE or book.status is not TradingStatus.HALTED:  # That is no step (rule 44).
+                self._expire(self.time - 1)
             take_step(self, book, step)
             self.steps_taken[step] += 1
         self.time = time
