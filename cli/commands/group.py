@@ -15,18 +15,20 @@ from cli.common import options
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result, wants_table
+from cli.display.spreadsheet import RANKING_COLUMNS, print_rows
 from cli.display.tables import ASK_STYLE, BID_STYLE, Cell, Column, FittingTable, Json
-from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
     from raftbook.group.keys import PersonalKey
-    from raftbook.group.roster import Roster
+    from raftbook.group.roster import Roster, RosterDeposit
 
 app = typer.Typer()
 
 _COMMANDS_AT_ONCE: Final = 200
 _AGAIN: Final = "run the same command again: it adds only what is missing"
+_NEEDS_ADMIN: Final = "an import needs an admin key, which `raftbook account create NAME --role admin` creates"
 
 
 def _profit(row: Json) -> Cell:
@@ -54,16 +56,20 @@ def ranking(
     ),
     read: options.Read,
     access: Access,
-    output: options.Output = None,
+    output: options.OutputOrCsv = None,
 ) -> None:
     """Shows the value and the profit of each account, the best first.
 
     It needs an admin key, unless the nodes have `enabled = true` under `[ranking]`.
     """
     found = talk(access, lambda client: client.ranking(asset, **read._asdict()))
-    rows = ({**row, "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"])
+    rows = (
+        {**row, "asset": found["asset"], "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"]
+    )
     title = f"Ranking by {found['ranked_by']}, in {found['asset']}"
-    print_result(found, output, lambda _: FittingTable(title, STANDINGS, rows))
+    print_result(
+        found, output, lambda _: FittingTable(title, STANDINGS, rows), lambda _: print_rows(RANKING_COLUMNS, rows)
+    )
     for warning in found["warnings"]:
         tell(warning)
 
@@ -119,6 +125,10 @@ def import_(
             roster = await _read(client, data, deposits or [], sheet)
         except InvalidCommandError as error:
             raise WrongUsageError(f"{file} was not imported, and nothing has changed:\n{error}") from error
+        except ProblemError as error:
+            if error.code != "unauthenticated":
+                raise
+            raise RaftbookError(f"{error}; {_NEEDS_ADMIN}") from error
         for note in roster.notes:
             tell(note)
         keys = await _keys(client, roster, access.api_key)
@@ -150,15 +160,23 @@ def import_(
     result = {"people": rows, "new_keys": new_keys, "new_deposits": new_deposits, "cards": written, "dry_run": dry_run}
     print_result(result, output, lambda _: FittingTable(None, PEOPLE, rows))
     if wants_table(output):
-        print(f"People: {len(rows)}. New keys: {new_keys}. New deposits: {new_deposits}.")
-        if dry_run or written:
-            print(f"Print {written}, and give each person their card." if written else "Dry run: nothing has changed.")
+        _print_summary(result)
     for account, key_id in foreign.items():
         tell(f"no card for {account}: another admin key made its key; import with that one, or revoke {key_id} first")
     if not keys:
         tell("the cards have no keys, since you gave no admin key; everybody can trade for every account")
     if is_loopback(urlsplit(url).hostname or ""):
         tell(f"the links lead to {url}, which only this machine can reach; for phones, give --page-url")
+
+
+def _print_summary(result: Json) -> None:
+    print(f"People: {len(result['people'])}. New keys: {result['new_keys']}. New deposits: {result['new_deposits']}.")
+    if result["dry_run"]:
+        print("Dry run: nothing has changed.")
+    elif not (result["new_keys"] or result["new_deposits"]):
+        print("Nothing has changed at the exchange.")
+    if result["cards"]:
+        print(f"Print {result['cards']}, and give each person their card.")
 
 
 def _unused(path: Path) -> Path:
@@ -226,29 +244,29 @@ async def _keys(client: RaftbookClient, roster: Roster, api_key: str | None) -> 
 
 
 async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, PersonalKey]) -> None:
+    """Marks a deposit as done if it is a duplicate. Another import may have made it since the history was read."""
     from raftbook.group.keys import creation_of
 
-    work: list[tuple[int, dict[str, object]]] = []
+    work: list[tuple[int, dict[str, object], RosterDeposit | None]] = []
     for person in roster.people:
         if (own := keys.get(person.account)) is not None and own.key is not None and own.state == "new":
-            work.append((person.line, creation_of(own.key, person.account)))
+            work.append((person.line, creation_of(own.key, person.account), None))
         for one in person.deposits:
             if not one.is_done:
                 fields = {"asset": one.asset, "amount": one.amount, "reference": one.reference}
-                work.append((person.line, {"op": "deposit", "account": person.account, **fields}))
+                work.append((person.line, {"op": "deposit", "account": person.account, **fields}, one))
     for start in range(0, len(work), _COMMANDS_AT_ONCE):
         part = work[start : start + _COMMANDS_AT_ONCE]
         try:
-            reports = await client.submit_many([command for _, command in part])
+            reports = await client.submit_many([command for _, command, _ in part])
         except OutcomeUnknownError as error:
             raise OutcomeUnknownError(f"the import may be incomplete, since an answer was lost; {_AGAIN}") from error
-        for (line, command), report in zip(part, reports, strict=True):
+        for (line, _, deposit), report in zip(part, reports, strict=True):
             if report["status"] == "rejected":
-                what, why = (
-                    "deposit" if command["op"] == "deposit" else "key",
-                    report.get("detail", report.get("reason")),
-                )
+                what, why = "key" if deposit is None else "deposit", report.get("detail", report.get("reason"))
                 remedy = "leave it out of the roster, use `raftbook deposit`" if what == "deposit" else "correct that"
                 raise RaftbookError(
                     f"the import stopped: the {what} of line {line} was refused ({why}); {remedy}, and {_AGAIN}"
                 )
+            if deposit is not None:
+                deposit.is_done = any(event.get("duplicate") for event in report["events"])

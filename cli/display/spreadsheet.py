@@ -64,6 +64,7 @@ SETTLEMENT_COLUMNS: Final = (
 BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit", "free")
 POSITION_COLUMNS: Final = ("account", "symbol", "quantity", "paid", "value", "profit")
 MONEY_COLUMNS: Final = ("asset", "net_deposits", "balances", "collateral", "credit_limits", "fee_balances", "shard")
+RANKING_COLUMNS: Final = ("rank", "account", "value", "profit", "asset", "without")
 INSTRUMENT_COLUMNS: Final = (
     *("symbol", "title", "status", "tick_size", "lot_size", "base_asset", "quote_asset", "maker_fee", "taker_fee"),
     *("floor_price", "cap_price", "open_interest", "collateral", "settlement_price"),
@@ -72,6 +73,7 @@ INSTRUMENT_COLUMNS: Final = (
 _TEXTS: Final = (
     *("client_order_id", "account", "to_account", "asset", "reference", "symbol", "origin", "reason", "detail"),
     *("fee_asset", "other_account", "client_list_id", "label", "title", "base_asset", "quote_asset", "shard"),
+    "without",
 )
 _PLAIN_TEXT: Final = re.compile(
     r"(?!(true|false|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[ ./-]?[0-9]+)$)[a-z_]", re.IGNORECASE

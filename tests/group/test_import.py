@@ -19,13 +19,16 @@ from tests.support.memory_node import make_config
 from tests.support.server import free_listener, url_of
 
 
-@pytest.mark.system
-def test_an_import_adds_only_what_is_missing(tmp_path, monkeypatch):
+@pytest.fixture
+def url():
     listener = free_listener()
-    url = url_of(listener)
-    config = msgspec.structs.replace(
-        make_config(url.removeprefix("http://")), security=SecurityConfig(require_keys=True)
-    )
+    config = make_config(url_of(listener).removeprefix("http://"))
+    with served(msgspec.structs.replace(config, security=SecurityConfig(require_keys=True)), listener):
+        yield url_of(listener)
+
+
+@pytest.mark.system
+def test_an_import_adds_only_what_is_missing(url, tmp_path, monkeypatch):
     roster, sheet = tmp_path / "people.csv", tmp_path / "people-cards.html"
     roster.write_text("name\nJosé\n<b>李</b>\n", encoding="utf-8")
     operator = format_key(OPERATOR)
@@ -48,38 +51,66 @@ def test_an_import_adds_only_what_is_missing(tmp_path, monkeypatch):
         await submit_many(client, commands[:1])
         raise OutcomeUnknownError("the connection is lost")
 
-    with served(config, listener):
-        run("asset", "add", "USD", "--decimals", "2")
-        assert imported("--dry-run") == (2, 2)
-        with monkeypatch.context() as patch:
-            patch.setattr(RaftbookClient, "submit_many", interrupted)
-            assert "run the same command again" in imported(code=3)
-        assert list(tmp_path.iterdir()) == [roster]
+    run("asset", "add", "USD", "--decimals", "2")
+    assert "--role admin" in imported(key=None, code=1)
+    assert imported("--dry-run") == (2, 2)
+    with monkeypatch.context() as patch:
+        patch.setattr(RaftbookClient, "submit_many", interrupted)
+        assert "run the same command again" in imported(code=3)
+    assert list(tmp_path.iterdir()) == [roster]
 
-        assert imported() == (1, 2)
-        first, (jose, li) = sheet.read_text(encoding="utf-8"), keys()
-        assert sheet.stat().st_mode & 0o777 == 0o600
-        assert "&lt;b&gt;李" in first
-        assert [(one["account"][:5], one["balance"]) for one in run("balances", key=jose)] == [("jose-", "1000.00")]
-        assert imported() == (0, 0)
-        assert sheet.read_text(encoding="utf-8") == first
+    assert imported() == (1, 2)
+    first, (jose, li) = sheet.read_text(encoding="utf-8"), keys()
+    assert sheet.stat().st_mode & 0o777 == 0o600
+    assert "&lt;b&gt;李" in first
+    assert [(one["account"][:5], one["balance"]) for one in run("balances", key=jose)] == [("jose-", "1000.00")]
+    assert imported() == (0, 0)
+    assert sheet.read_text(encoding="utf-8") == first
 
-        other_admin = run("account", "create", "other", "--role", "admin")["key"]
-        assert imported(key=other_admin) == (0, 0)
-        assert sheet.read_text(encoding="utf-8") == first
+    other_admin = run("account", "create", "other", "--role", "admin")["key"]
+    assert imported(key=other_admin) == (0, 0)
+    assert sheet.read_text(encoding="utf-8") == first
 
-        roster.write_text("name,USD\nJose,\nJosé,5\n<b>李</b>,\n", encoding="utf-8")
-        assert "has got 1000.00 USD from a roster before" in imported(code=2)
-        assert "is not a sheet of cards" in imported("--cards", roster, code=2)
-        roster.write_text("name\nJose\nJosé\n<b>李</b>\n", encoding="utf-8")
-        run("account", "revoke", parse_key(li).key_id)
-        assert imported() == (2, 1)
-        assert keys()[1] == jose
-        assert li not in keys()
-        assert [one["balance"] for one in run("balances")] == ["1000.00"] * 3
+    roster.write_text("name,USD\nJose,\nJosé,5\n<b>李</b>,\n", encoding="utf-8")
+    assert "has got 1000.00 USD from a roster before" in imported(code=2)
+    assert "is not a sheet of cards" in imported("--cards", roster, code=2)
+    roster.write_text("name\nJose\nJosé\n<b>李</b>\n", encoding="utf-8")
+    run("account", "revoke", parse_key(li).key_id)
+    assert imported() == (2, 1)
+    assert keys()[1] == jose
+    assert li not in keys()
+    assert [one["balance"] for one in run("balances")] == ["1000.00"] * 3
 
-        before = sheet.read_text(encoding="utf-8")
-        roster.write_text("name\nJosé\nLate\n", encoding="utf-8")
-        assert imported(key=other_admin) == (1, 1)
-        assert sheet.read_text(encoding="utf-8") == before, "the other admin key cannot print these cards again"
-        assert "Late" in (tmp_path / "people-cards-2.html").read_text(encoding="utf-8")
+    before = sheet.read_text(encoding="utf-8")
+    roster.write_text("name\nJosé\nLate\n", encoding="utf-8")
+    assert imported(key=other_admin) == (1, 1)
+    assert sheet.read_text(encoding="utf-8") == before, "the other admin key cannot print these cards again"
+    assert "Late" in (tmp_path / "people-cards-2.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.system
+def test_a_deposit_that_another_import_has_just_made_is_not_new(url, tmp_path, monkeypatch):
+    roster = tmp_path / "people.csv"
+    roster.write_text("name,account\nAnna,anna\nMarch,mar1\n", encoding="utf-8")
+    submit_many = RaftbookClient.submit_many
+
+    async def after_another_import(client, commands):
+        await submit_many(client, commands[-1:])
+        return await submit_many(client, commands)
+
+    def run(*arguments):
+        environment = {"RAFTBOOK_URL": url, "RAFTBOOK_API_KEY": format_key(OPERATOR)}
+        result = CliRunner().invoke(app, [*map(str, arguments)], env=environment)
+        assert result.exit_code == 0, result.output
+        return result.stdout
+
+    run("asset", "add", "USD", "--decimals", "2")
+    monkeypatch.setattr(RaftbookClient, "submit_many", after_another_import)
+    first, second = (run("account", "import", roster, "--deposit", "5USD", "-o", "table") for _ in range(2))
+    assert "New deposits: 1.\nPrint" in first
+    assert "New deposits: 0.\nNothing has changed" in second
+    assert run("ranking", "--in", "USD", "-o", "csv").splitlines() == [
+        "rank,account,value,profit,asset,without",
+        "1,anna,5.00,0.00,USD,",
+        "1,'mar1,5.00,0.00,USD,",
+    ]
