@@ -30,9 +30,7 @@ from raftbook.vocabulary.commands import (
     CreateKey,
     Deposit,
     SetSchedule,
-    SetStatus,
 )
-from raftbook.vocabulary.types import TradingStatus
 
 ORIGIN_PATTERN: Final = (
     r"^(?!http://[^/]*:80\Z|https://[^/]*:443\Z)https?://([a-z0-9.-]+|\[[0-9a-f:.]+\])(:[0-9]{1,5})?\Z"
@@ -372,13 +370,8 @@ class Config(Struct, frozen=True, kw_only=True):
         return self.founding_commands_at(time.time_ns())
 
     def founding_commands_at(self, now_ns: int) -> tuple[Command, ...]:
-        """A schedule whose end has passed would be refused, and its instrument would trade for ever. So that ends."""
-        schedules = [
-            with_offsets(one, now_ns)
-            if one.end_time is None or one.end_time > now_ns
-            else SetStatus(one.symbol, TradingStatus.ENDED)
-            for one in self.schedules
-        ]
+        """The schedules get the offsets of their time zones from `now_ns` on."""
+        schedules = [with_offsets(one, now_ns) for one in self.schedules]
         return (*self.assets, *self.instruments, *schedules, *self.deposits, *self.keys)
 
     @property

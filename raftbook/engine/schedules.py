@@ -42,19 +42,27 @@ def set_schedule(state: State, command: SetSchedule) -> None:
     time: int = state.journal.time
     schedule = Schedule._make([getattr(command, name) for name in Schedule._fields])
     fault = fault_of_schedule(schedule)
-    if fault is None and schedule.end_time is not None and schedule.end_time <= time:
-        fault = "end_time is not later than log time; enter a later one, in nanoseconds"
+    is_over = schedule.end_time is not None and schedule.end_time <= time
+    if fault is None and is_over and not _is_founding(state):
+        fault = "end_time has passed; enter a later one, or set the status ended"
     if fault is not None:
         state.refuse(Reason.INVALID_SCHEDULE, fault, book)
         return
     calendar = keep_schedule(state, book, schedule)
     state.journal.book_event(SCHEDULE_CHANGED, book, schedule)
-    if calendar is not None:
+    if is_over:
+        _end(state, book)
+    elif calendar is not None:
         if calendar.has_phases and book.phase != int(calendar.phase.status):
             _begin_phase(state, book, int(calendar.phase.status))
         if _calm_at(book, calendar) <= time:
             change_status(state, book, TRADING, Reason.SCHEDULE, uncrosses=True)
     plan(state, book)
+
+
+def _is_founding(state: State) -> bool:
+    """Whether the command is in the first run of a log. That is a configuration, which may have waited for nodes."""
+    return not state.watermarks and not state.journal.is_call
 
 
 def keep_schedule(state: State, book: OrderBook, schedule: Schedule) -> Calendar | None:
@@ -91,11 +99,15 @@ def run_step(state: State, step: Step) -> None:
     elif step.kind == CALM:
         change_status(state, book, TRADING, Reason.SCHEDULE, uncrosses=True)
     elif step.kind == END:
-        change_status(state, book, ENDED, Reason.SCHEDULE, uncrosses=book.phase == AUCTION)
+        _end(state, book)
     elif has_work(book):  # Its orders may have expired since the batch was planned.
         uncross(book, state.registry, state.journal)
         run_due_orders(book, state.registry, state.journal)
     plan(state, book)
+
+
+def _end(state: State, book: OrderBook) -> None:
+    change_status(state, book, ENDED, Reason.SCHEDULE, uncrosses=book.phase == AUCTION)
 
 
 def _begin_phase(state: State, book: OrderBook, status: int) -> None:

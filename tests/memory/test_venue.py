@@ -9,7 +9,11 @@ import pytest
 import raftbook
 from raftbook.config.cluster_file import dumps, parse_config
 from raftbook.engine import contracts
+from raftbook.engine.exchange import Exchange
 from raftbook.errors import ConfigError
+from raftbook.simulation.oracle.naive_exchange import NaiveExchange
+from raftbook.vocabulary.commands import Entry, Run
+from raftbook.vocabulary.types import NEWEST_LEVEL, TradingStatus
 from tests.support.contracts import trade
 
 VENUE = """
@@ -78,6 +82,23 @@ def test_an_end_that_has_passed_is_no_fault_and_ends_the_instrument():
     assert config_of(dumps(config)) == config
     with raftbook.in_memory(config) as exchange:
         assert exchange.schedule("POWER")["status"] == "ended"
+
+
+def test_an_end_that_passes_while_a_node_waits_for_its_peers_ends_the_instrument():
+    config = config_of()
+    end_time = config.schedules[0].end_time
+    founding = config.founding_commands_at(end_time - 1)
+    entry = Entry(end_time, (Run("configuration", 1, founding),))
+    exchange, plain = Exchange(feature_level=NEWEST_LEVEL), Exchange(feature_level=NEWEST_LEVEL)
+    assert exchange.apply(1, entry) == NaiveExchange(feature_level=NEWEST_LEVEL).apply(1, entry)
+    assert exchange.books["POWER"].status is TradingStatus.ENDED
+    exchange.check()
+    assert Exchange.from_snapshot(exchange.to_snapshot()).to_snapshot() == exchange.to_snapshot()
+
+    plain.advance_to(end_time)
+    for command in founding:
+        plain.submit(command)
+    assert plain.schedule("POWER") is None, "plain calls found no cluster"
 
 
 @pytest.mark.parametrize(

@@ -166,7 +166,6 @@ class Journal:
         "_executed",
         "_filled",
         "_filled_count",
-        "_is_call",
         "_marks",
         "_order_at",
         "_order_told",
@@ -177,6 +176,7 @@ class Journal:
         "_trades",
         "auctions",
         "event_count",
+        "is_call",
         "last_trade_id",
         "log_index",
         "observer",
@@ -204,7 +204,7 @@ class Journal:
         """The executions in `_runs`."""
         self._place = b""
         self._trades: list[TradePlace] = []
-        self._is_call = False
+        self.is_call = False
         self._call_trades: list[Trade] = []
         self.touched: list[OrderBook] = []
         self._order_told: Order | bytes | None = None
@@ -227,7 +227,7 @@ class Journal:
         write_integer(out, log_index)
         write_integer(out, self.time)
         self._place = _taken(out)
-        self._is_call = False
+        self.is_call = False
 
     def set_time(self, time: i64) -> None:
         """For the steps of schedules, which happened between the last entry and this one."""
@@ -237,7 +237,7 @@ class Journal:
     def begin_call(self, timestamp: i64) -> None:
         """Instead of `begin`, for the entry of a plain call. What only a node needs of an entry is left out."""
         self.begin(self.log_index + 1, timestamp)
-        self._is_call = True
+        self.is_call = True
 
     def end_command(self, order: Order | bytes | None) -> None:
         """All events since the last call are one execution. `order` is the order that its command names.
@@ -386,7 +386,7 @@ class Journal:
                 out.write(_NO_FEE_ASSETS)
                 write_integer(out, settlement.maker_closed)
                 write_integer(out, settlement.taker_closed)
-        if self._is_call:
+        if self.is_call:
             self._call_trades.append(self._last_trade(book, maker, taker, price, quantity, in_auction))
         else:
             self._trades.append(TradePlace(book, first, len(out)))
@@ -426,7 +426,7 @@ class Journal:
 
     def filled(self, order: Order) -> None:
         """An order ended with the last trade. This is no event, since the trades tell it."""
-        if self._is_call:
+        if self.is_call:
             return
         out = self._filled
         self._filled_count += 1

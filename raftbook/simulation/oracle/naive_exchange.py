@@ -101,6 +101,7 @@ class NaiveExchange(FundedRecords):
         self._go_to(max(self.time, entry.timestamp))
         executions = self._of_the_entry()
         for run in entry.runs:
+            self.is_first_run = not self._executed
             for sequence, command in enumerate(run.commands, run.first_sequence):
                 is_next = sequence == 1 or (run.origin, sequence - 1) in self._executed
                 if is_next and (run.origin, sequence) not in self._executed:

@@ -278,6 +278,7 @@ class NaiveRecords(ABC):
         self.feature_level = feature_level
         self.log_index = 0
         self.time = 0
+        self.is_first_run = False
         self.books: dict[str, NaiveBook] = {}
         self.orders: list[NaiveOrder] = []
         self.closed: list[NaiveOrder] = []

@@ -26,17 +26,21 @@ class Step(IntEnum):
 def set_schedule(records: NaiveRecords, book: NaiveBook, command: SetSchedule) -> None:
     schedule = Schedule(*(getattr(command, name) for name in Schedule._fields))
     phases, offsets = schedule.phases or (), schedule.offsets or ()
+    is_over = schedule.end_time is not None and schedule.end_time <= records.time
     for holds in (
         all(one.at < other.at for one, other in pairwise(phases)),
         all(one.from_s < other.from_s for one, other in pairwise(offsets)),
         all(phase.status not in (TradingStatus.HALTED, TradingStatus.ENDED) for phase in phases),
         all(phase.every_s is None or phase.status is TradingStatus.AUCTION for phase in phases),
-        schedule.end_time is None or schedule.end_time > records.time,
+        records.is_first_run or not is_over,
         schedule.time_zone is not None if offsets else schedule.time_zone in (None, "UTC"),
     ):
         refuse_unless(holds, Reason.INVALID_SCHEDULE)
     book.schedule = schedule
     records.tell_of(command.symbol, ScheduleEvent, EventKind.SCHEDULE_CHANGED, schedule)
+    if is_over:
+        take_step(records, book, Step.END_TIME)
+        return
     if phases:
         book.phase = calendar.current_phase(schedule, records.time)
         if calendar.phase_at(schedule, book.phase).status is not book.status:
