@@ -63,7 +63,9 @@ SETTLEMENT_COLUMNS: Final = (
 )
 BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit", "free")
 POSITION_COLUMNS: Final = ("account", "symbol", "quantity", "paid", "value", "profit")
-MONEY_COLUMNS: Final = ("asset", "net_deposits", "balances", "collateral", "credit_limits", "fee_balances", "shard")
+MONEY_COLUMNS: Final = (
+    *("asset", "net_deposits", "balances", "collateral", "credit_limits", "fee_balances", "fees_earned", "shard"),
+)
 RANKING_COLUMNS: Final = ("rank", "account", "value", "profit", "asset", "without")
 INSTRUMENT_COLUMNS: Final = (
     *("symbol", "title", "status", "tick_size", "lot_size", "base_asset", "quote_asset", "maker_fee", "taker_fee"),

@@ -42,8 +42,9 @@ MONEY: Final = (
     Column("deposits less withdrawals", "net_deposits", right=True),
     Column("balances", "balances", right=True),
     Column("collateral", "collateral", right=True, rank=1),
-    Column("credit limits", "credit_limits", right=True, rank=3),
-    Column("in fee accounts", "fee_balances", right=True, rank=2),
+    Column("credit limits", "credit_limits", right=True, rank=4),
+    Column("in fee accounts", "fee_balances", right=True, rank=3),
+    Column("fees earned", lambda row: row["fees_earned"] or "unknown", right=True, rank=2),
     Column("shard", "shard", rare=True),
 )
 ACCOUNTS: Final = (

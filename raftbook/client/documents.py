@@ -572,8 +572,9 @@ class AccountSummary(TypedDict):
 class AssetTotals(TypedDict):
     """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
 
-    `fee_balances` is the part of the balances that the fee accounts have. It equals the fees earned only if these
-    accounts neither trade nor transfer. Their ledgers have each fee.
+    `fee_balances` is the part of the balances that the fee accounts have. `fees_earned` are the fees of all trades,
+    less the rebates. They come from the node's history, and are null if that is incomplete or does not answer. While
+    trades go on, they may be of a slightly different log index than the other figures.
     """
 
     asset: str
@@ -582,6 +583,7 @@ class AssetTotals(TypedDict):
     collateral: str
     credit_limits: str
     fee_balances: str
+    fees_earned: str | None
 
 
 class ClusterNode(TypedDict):

@@ -198,6 +198,19 @@ class Ledger:
         return Counter(sums.in_assets(self._account, self._holdings.instruments, self._holdings.assets))
 
 
+def collected_fees(reader: Reader) -> Generator[None, None, bytes | None]:
+    """The row COLLECTED of the whole history. None if it lacks a part, or has blocks without sums."""
+    if reader.extent.complete_from or reader.has_large_blocks:
+        return None
+    connection, sums = reader.connection, Sums()
+    for rest in add_stored_sums(connection, sums, (COLLECTED,), Blocks(0, _FRESH)):
+        for number in blocks_with(connection, reader.newest, Wanted((COLLECTED,), None, (BUY, SELL)), rest):
+            add_money(sums, read_block(connection, number))
+            yield
+    add_money(sums, read_fresh(connection))
+    return sums.row_of(COLLECTED)
+
+
 def _amount_of(line: Line) -> int:
     return fine_units(*line.change.amount)
 

@@ -33,7 +33,7 @@ from raftbook.history.items import (
     head_of,
     place_of,
 )
-from raftbook.history.ledger import Holdings, Ledger, Line
+from raftbook.history.ledger import Holdings, Ledger, Line, collected_fees
 from raftbook.history.postings import (
     ANYBODY,
     LISTS,
@@ -132,6 +132,10 @@ class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
     page: Find
 
 
+class FindFees(Struct, frozen=True, array_like=True, tag="fees"):
+    """The fees of all trades, by symbol."""
+
+
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
     """The latest `limit` candles that begin before `to_time`, or with `from_time` the first ones from there on.
 
@@ -219,6 +223,7 @@ class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
 Question = (
     Find
     | FindLedger
+    | FindFees
     | FindCandles
     | FindWindows
     | FindAggregates
@@ -254,6 +259,12 @@ class Lines(Struct, frozen=True, array_like=True):
     complete_from: int
     lines: list[Line]
     cursor: Cursor | None = None
+
+
+class Fees(Struct, frozen=True, array_like=True):
+    """The row COLLECTED of money/sums.py. None if the history cannot add up all trades."""
+
+    row: bytes | None
 
 
 class Candles(Struct, frozen=True, array_like=True):
@@ -422,6 +433,10 @@ def _find_ledger(reader: Reader, question: FindLedger) -> Steps[Lines]:
     direction = -1 if page.newest_first else 1
     lines = yield from ledger.with_balances(found[::direction])
     return Lines(reader.extent.complete_from, lines[::direction], following)
+
+
+def _find_fees(reader: Reader) -> Steps[Fees]:
+    return Fees((yield from collected_fees(reader)))
 
 
 def _page_of(pieces: Iterable[Iterable[_PlacedT]], question: Find) -> Steps[tuple[list[_PlacedT], Cursor | None]]:
@@ -944,6 +959,8 @@ def answer(reader: Reader, question: Question) -> Steps[object]:
             steps: Steps[object] = _find(reader, question)
         case FindLedger():
             steps = _find_ledger(reader, question)
+        case FindFees():
+            steps = _find_fees(reader)
         case FindCandles():
             steps = _find_candles(reader, question)
         case FindWindows():

@@ -186,6 +186,14 @@ async def test_a_deposit_with_a_lost_answer_is_unknown_and_counts_once(venue: st
 
     await page.get_by_role("link", name="Money").click()
     await expect(row(page, "USD")).to_contain_text("Adds up")
+    enter(
+        venue,
+        {**CONTRACT, "symbol": "HAIL", "floor_price": "0", "cap_price": "1", "taker_fee": "2"},
+        *(deposit("long", "100", "h"), deposit("short", "100", "h")),
+        *(order("short", "sell", "100", "HAIL", "0.50"), order("long", "buy", "100", "HAIL", "0.50")),
+        {**deposit("fees", "0.75", "h"), "op": "withdraw"},
+    )
+    await expect(row(page, "USD")).to_contain_text(re.compile(r"0\.251\.00$"))  # In fee accounts, and earned.
     async with page.expect_download() as download:
         await press(page, "Export balances")
     assert "\n'-A1,USD,20.000000," in (await (await download.value).path()).read_text()

@@ -78,6 +78,9 @@ def test_only_a_contract_takes_prices_of_zero_and_less(run, tmp_path):
 @pytest.mark.system
 def test_a_question_is_settled_when_its_symbol_is_typed(run, monkeypatch):
     assert "alice,RAIN,10,7.06,7.00,-0.06" in run("positions --symbol RAIN -o csv").stdout
+    run("withdraw 0.04 USD --account fees")
+    assert "fee_balances,fees_earned" in (totals := run("money -o csv").stdout)
+    assert ",0.02,0.06" in totals
     assert "raftbook instrument halt RAIN" in run("instrument settle RAIN --price 1", 1).stderr
     monkeypatch.setattr(instrument, "_is_at_terminal", lambda: True)
     assert "nothing was changed" in run("instrument status RAIN ended", 1, typed="y\n").stderr

@@ -12,7 +12,8 @@ import pytest
 from raftbook.history import ledger, sections
 from raftbook.history import store as store_module
 from raftbook.history.ledger import Holdings, Line
-from raftbook.history.questions import Find, FindLedger, Lines
+from raftbook.history.money.sums import COLLECTED, Sums, fine_units
+from raftbook.history.questions import Find, FindFees, FindLedger, Lines
 from raftbook.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind
@@ -70,26 +71,12 @@ def true_ledgers(played: Played, path) -> dict[str, list[Line]]:
     return ledgers
 
 
-def live(path, played: Played, numbers: Random) -> Store:
+def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap")) -> Store:
     """A file after a random life."""
     if earlier := numbers.choice((0, 0, 30, 90)):
         write_earlier_file(path, played.items(earlier), earlier, items_per_block=20)
     store = Store(path, is_durable=False)
-    steps = (
-        "add",
-        "add",
-        "add",
-        "pack",
-        "pack",
-        "convert",
-        "convert",
-        "reopen",
-        "cut",
-        "cut",
-        "remove",
-        "expire",
-        "gap",
-    )
+    steps = ("add", "add", "add", "pack", "pack", "convert", "convert", "reopen", "cut", "cut", *losses)
     for step in ("add", *numbers.choices(steps, k=8), "add"):
         size = numbers.randint(1, 60)
         index = min(played.index, store.index + size)
@@ -143,6 +130,29 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
                         if one in kept or not any(after < at <= up_to for after, up_to in holes):
                             expected.append(one)
                 assert found == expected, (life, account, extent)
+
+
+def test_the_fees_are_those_of_the_ledger_and_unknown_if_a_part_is_missing(tmp_path):
+    played, numbers, outcomes = money_market(), Random(1), set()
+    lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
+    collected = [line for line in lines if line.change.cause == "fee" and line.change.order_id is None]
+    for life in range(12):
+        with closing(live(tmp_path / str(life), played, numbers, () if life % 3 else ("gap",))) as store:
+            store.add(played.index, played.items(after=store.index))
+            if life % 2:
+                pack(store)
+            row = answered(store, FindFees()).row
+            assert (row is None) == (store.extent.complete_from > 0 or not store.is_converted)
+        outcomes.add(row is None)
+        if row is not None:
+            sums = Sums()
+            sums.add_row(COLLECTED, row)
+            fees = sums.fees(played.exchange.instruments, played.exchange.assets)
+            for asset in ASSETS:
+                assert fees[asset] == sum(
+                    fine_units(*one.change.amount) for one in collected if one.change.asset == asset
+                )
+    assert outcomes == {True, False}
 
 
 def test_a_history_that_does_not_add_up_gives_no_balance(tmp_path):
@@ -200,17 +210,18 @@ def long_history(path, trade_count: int) -> Store:
     return store
 
 
-def long_questions(trade_count: int) -> list[FindLedger]:
+def long_questions(trade_count: int) -> list[FindLedger | FindFees]:
     backed = {"quote_asset": "USD", "fee_account": "fees", "fee_asset": FeeAsset.RECEIVED}
     instruments = {name: Instrument(name, 0, 0, 1, 1, base_asset=name, **backed) for name in ("ACME", "BETA")}
     holdings = Holdings(trade_count, [], instruments, {name: AssetRecord(name, 0) for name in ("USD", *instruments)})
-    return [
+    pages = [
         FindLedger(account, asset, holdings, Find("transfers", 3, newest_first=newest_first, **period))
         for account in ("busy", "fees", "nobody")
         for asset in (None, "ACME", "BETA")
         for newest_first in (False, True)
         for period in ({}, {"from_time": START_NS + trade_count // 2}, {"to_time": START_NS + trade_count // 2})
     ]
+    return [*pages, FindFees()]
 
 
 @pytest.mark.campaign

@@ -69,7 +69,7 @@ def positions(
 @app.command()
 @options.grouped
 def money(*, read: options.Read, access: Access, output: options.OutputOrCsv = None) -> None:
-    """Shows for each asset what has come in, and how much of it is in balances and in collateral."""
+    """Shows for each asset what has come in, how much of it is in balances and in collateral, and the fees earned."""
     found = talk(access, lambda client: client.money(**read._asdict()))
     print_result(found, output, partial(FittingTable, "money", MONEY), partial(print_rows, MONEY_COLUMNS))
 

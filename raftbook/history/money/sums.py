@@ -76,7 +76,7 @@ class Sums:
                 entry[place] += value
 
     def row_of(self, account: str) -> bytes:
-        return _encode(self.rows[account])
+        return _encode(self.rows.get(account, {}))
 
     def _entry(self, account: str, key: str, length: int) -> list[int]:
         row = self.rows.get(account)
@@ -101,6 +101,14 @@ class Sums:
                     for asset, amount in _amounts(values, instrument, assets):
                         got[asset] += amount
         return dict(got)
+
+    def fees(self, instruments: Mapping[str, Instrument], assets: Mapping[str, AssetRecord]) -> Counter[str]:
+        """What all fee accounts collected, less what they paid back, in fine units by asset."""
+        got: Counter[str] = Counter()
+        for symbol, values in self.rows.get(COLLECTED, {}).items():
+            for asset, amount in _amounts(values, instruments[symbol], assets):
+                got[asset] += amount
+        return got
 
 
 def _amounts(values: list[int], instrument: Instrument, assets: Mapping[str, AssetRecord]) -> list[tuple[str, int]]:

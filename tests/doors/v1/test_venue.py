@@ -83,7 +83,9 @@ async def test_a_contract_from_its_first_trade_to_its_payout(http):
         {"account": "alice", "symbol": "RAIN", "quantity": "10", "paid": "7.06", "value": "7.00", "profit": "-0.06"}
     ]
     (totals,) = await read(http, "/v1/money")
-    assert [*totals.values()] == ["USD", "100000.00", "90990.00", "9010.00", "0.00", "0.06"]
+    assert [*totals.values()] == ["USD", "100000.00", "90990.00", "9010.00", "0.00", "0.06", "0.06"]
+    await enter(http, {"op": "withdraw", "account": "fees", "asset": "USD", "amount": "0.04", "reference": "out"})
+    assert [(one["fee_balances"], one["fees_earned"]) for one in await read(http, "/v1/money")] == [("0.02", "0.06")]
     payout = await read(http, "/v1/instruments/POWER/payout", price="-100")
     assert [*payout.values()] == ["POWER", "-100.00", "USD", 2, "2", "400.00", "4100.00", "800.00", "8200.00"]
     for symbol, price, code in (

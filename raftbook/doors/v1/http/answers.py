@@ -265,8 +265,9 @@ class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):
 class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
     """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
 
-    `fee_balances` is the part of the balances that the fee accounts have. It equals the fees earned only if these
-    accounts neither trade nor transfer. Their ledgers have each fee.
+    `fee_balances` is the part of the balances that the fee accounts have. `fees_earned` are the fees of all trades,
+    less the rebates. They come from the node's history, and are null if that is incomplete or does not answer. While
+    trades go on, they may be of a slightly different log index than the other figures.
     """
 
     asset: Asset
@@ -275,6 +276,7 @@ class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
     collateral: DecimalText
     credit_limits: DecimalText
     fee_balances: SignedDecimalText
+    fees_earned: SignedDecimalText | None
 
 
 class Alive(Struct, kw_only=True, forbid_unknown_fields=True):

@@ -20,6 +20,9 @@ from raftbook.doors.v1.venue.pages import CURSOR, NEXT_PAGE, SLICE_NAMES, first_
 from raftbook.engine.contracts import position_record, positions_in, price_of_positions
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.contract import Contract, Position
+from raftbook.errors import NotReadyError
+from raftbook.history.money.sums import COLLECTED, Sums, fine_units
+from raftbook.history.questions import Fees, FindFees
 from raftbook.json_format import Json, decimal_text, record_to_json
 from raftbook.json_format import answers as documents
 from raftbook.json_format.report_text import record_text
@@ -36,6 +39,8 @@ _ACCOUNTS: Final = integer_parameter(
 )
 _COST_OF_RECORD: Final = 20
 """Writing a record takes as long as looking at so many names."""
+_FEES_TIMEOUT_S: Final = 2.0
+"""The totals are answered without the fees earned if the history takes longer."""
 
 
 class HoldingHandlers(Handlers):
@@ -104,8 +109,9 @@ class HoldingHandlers(Handlers):
 
     @read_endpoint("/v1/money", list[AssetTotals], tag=_TAG, role=Role.ADMIN)
     async def money(self, _: Request, query: Query) -> Reading:
-        """The totals of each asset: what has come in, and where it is."""
+        """The totals of each asset: what has come in, where it is, and the fees earned."""
         await settle_read(self._desk, query)
+        earned = await self._fees_earned()
 
         async def read() -> Answer:
             turn = self._desk.slices.turn
@@ -118,12 +124,29 @@ class HoldingHandlers(Handlers):
                 if count % SLICE_NAMES == 0:
                     await turn()
             rows = [
-                {"asset": asset, **{name: decimal_text(total[asset], decimals) for name, total in totals.items()}}
+                {
+                    "asset": asset,
+                    **{name: decimal_text(total[asset], decimals) for name, total in totals.items()},
+                    "fees_earned": None if earned is None else decimal_text(earned[asset], decimals),
+                }
                 for asset, decimals in assets
             ]
             return Answer(rows, log_index)
 
         return Reading(len(self._reads.state.exchange.registry.accounts), read)
+
+    async def _fees_earned(self) -> Counter[str] | None:
+        """In the units of each asset. None if the history cannot tell."""
+        try:
+            found = await self._reads.history.ask(FindFees(), Fees, timeout_s=_FEES_TIMEOUT_S)
+        except NotReadyError:
+            return None
+        if found.row is None:
+            return None
+        exchange, sums = self._reads.state.exchange, Sums()
+        sums.add_row(COLLECTED, found.row)
+        fees = sums.fees(exchange.instruments, exchange.assets)
+        return Counter({asset: fees[asset] // fine_units(1, decimals) for asset, decimals in exchange.assets.values()})
 
 
 def _contracts(exchange: Exchange, symbol: str | None) -> dict[str, Contract]:

@@ -6,7 +6,7 @@ import { saveCsv } from "../basics/csv.js";
 import { element } from "../basics/dom.js";
 import { parseSigned, showUnits } from "../basics/format.js";
 
-const TOTALS = { texts: ["asset"], numbers: ["net_deposits", "balances", "collateral", "credit_limits", "fee_balances"] };
+const TOTALS = { texts: ["asset"], numbers: ["net_deposits", "balances", "collateral", "credit_limits", "fee_balances", "fees_earned"] };
 const BALANCES = { texts: ["account", "asset"], numbers: ["balance", "held", "credit_limit", "free"] };
 
 export function moneyView(venue) {
@@ -19,11 +19,12 @@ export function moneyView(venue) {
       { title: "Check", isNumber: true, cell: check },
       amounts("Credit given", "credit_limits"),
       amounts("In fee accounts", "fee_balances"),
+      amounts("Fees earned", "fees_earned"),
     ],
     key: ({ asset }) => asset,
     empty: "No assets. Orders need no money.",
   });
-  const note = element("p", { class: "note" }, "Balances and collateral add up to the deposits less the withdrawals. The fee accounts have the fees earned, unless they trade or transfer.");
+  const note = element("p", { class: "note" }, "Balances and collateral add up to the deposits less the withdrawals. The fees earned are unknown while the history of this node is incomplete.");
   const tools = [
     button("Export totals", async () => saveCsv("money.csv", TOTALS, await venue.read("/v1/money"))),
     button("Export balances", async () => saveCsv("balances.csv", BALANCES, await venue.read("/v1/balances"))),

@@ -44,9 +44,9 @@ export function numbers(title, name) {
   return { title, isNumber: true, cell: (item) => (item[name] === undefined ? "–" : grouped(item[name])) };
 }
 
-/** A column with an amount of money, without the zeros beyond two decimals. */
+/** A column with an amount of money, without the zeros beyond two decimals. Null is an amount that is unknown. */
 export function amounts(title, name) {
-  return { title, isNumber: true, cell: (item) => shorter(grouped(item[name])) };
+  return { title, isNumber: true, cell: (item) => (item[name] === null ? "Unknown" : shorter(grouped(item[name]))) };
 }
 
 /** The figures of a position, as GET /v1/positions has it. */
