@@ -10,6 +10,7 @@ from raftbook.group.keys import keys_of
 from raftbook.security.signing import format_key
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
+from tests.browser.test_venue import deposit, enter, open_with_key, press
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
@@ -65,3 +66,33 @@ async def test_from_a_roster_to_the_ranking(tmp_path, browser):
 
         assert not any(secret[-43:] in request for request in sent for secret in (key, operator))
         assert errors == []
+
+
+async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_works(tmp_path, browser):
+    async with guarded_cluster(tmp_path, 1) as cluster, await browser.new_context() as context:
+        url = cluster.url("n1")
+        context.set_default_timeout(PATIENCE_MS)
+        page = await context.new_page()
+        await open_with_key(page, f"{url}/admin#group", "operator")
+
+        async def import_rows(rows, words):
+            roster = {"name": "people.csv", "mimeType": "text/csv", "buffer": f"name,account,USD\n{rows}".encode()}
+            await page.set_input_files("[name=roster]", roster)
+            await press(page, "Import")
+            await expect(page.locator(".roster-report")).to_contain_text(words)
+
+        async def let_another_import_come_first(route):
+            enter(url, deposit("ann", "5", "roster-USD"))
+            await route.continue_()
+
+        await page.route("**/v1/commands?*", let_another_import_come_first, times=1)
+        await import_rows("Ann,ann,5\nBen,ben,7", "Imported: 2 keys and 1 deposit.")
+        await expect(page.locator("tr[data-key=ann]")).to_contain_text("(before)")
+        await expect(page.locator("tr[data-key=ben]")).not_to_contain_text("(before)")
+
+        # Two such amounts together do not fit 64 bits. The exchange remembers the refusal.
+        rich = "Cem,cem,5000000000000\nDan,dan,"
+        for amount in ("5000000000000", "9"):
+            await import_rows(rich + amount, "Give this person 0 in a column USD")
+        await import_rows(rich + "0", "Imported: 0 keys and 0 deposits.")
+        await expect(page.locator(".cards h3")).to_have_text(["Cem", "Dan"])

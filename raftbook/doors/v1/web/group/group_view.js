@@ -10,6 +10,8 @@ import { inWords, sentence } from "../basics/reasons.js";
 const KEY_WORDS = { new: "new", exists: "exists", foreign: "made with another admin key" };
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\])$/;
 const LARGEST_FILE_BYTES = 3_000_000;
+/** After these refusals, the reference of a deposit is used up, and every import has the same reference. */
+const FINAL_REASONS = new Set(["duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range"]);
 
 export function groupView(venue, credentials) {
   const file = element("input", { type: "file", name: "roster" });
@@ -50,11 +52,12 @@ export function groupView(venue, credentials) {
     try {
       const page = pageOf(address.value);
       const { people, notes } = await plan(venue, credentials.key, file.files[0], deposits.value);
-      const work = people.flatMap((person) => commandsOf(person).map((command) => ({ person, command })));
-      const count = (op) => work.filter(({ command }) => command.op === op).length;
-      const what = `${counted(count("create_key"), "key")} and ${counted(count("deposit"), "deposit")}`;
+      const work = people.flatMap(workFor);
       table.show(people);
-      if (isForReal) await send(venue, work);
+      if (isForReal) await send(venue, work).finally(() => table.show(people));
+      const keyCount = work.filter(({ deposit }) => deposit === undefined).length;
+      const depositCount = work.filter(({ deposit }) => deposit?.is_done === false).length;
+      const what = `${counted(keyCount, "key")} and ${counted(depositCount, "deposit")}`;
       tell("plain", isForReal ? `Imported: ${what}` : `Nothing has changed yet. The import will add ${what}`, ...notes, ...warnings(people, page));
       if (isForReal) cards.append(...people.filter(({ key }) => key?.state !== "foreign").map((person) => card(person, person.key?.text, page.origin)));
       cardsPanel.hidden = cards.childElementCount === 0;
@@ -91,17 +94,28 @@ async function plan(venue, admin, file, deposits) {
   return { people: people.map((person) => ({ ...person, key: keys.get(person.account) })), notes };
 }
 
-function commandsOf({ account, key, deposits }) {
-  const missing = deposits.filter(({ is_done }) => !is_done).map(({ asset, amount, reference }) => ({ op: "deposit", account, asset, amount, reference }));
-  return key?.state === "new" ? [key.command, ...missing] : missing;
+/** What a person lacks, each as {line, command}, and with the `deposit` of the roster if it is one. */
+function workFor({ line, account, key, deposits }) {
+  const commandOf = ({ asset, amount, reference }) => ({ op: "deposit", account, asset, amount, reference });
+  const missing = deposits.filter(({ is_done }) => !is_done).map((deposit) => ({ line, command: commandOf(deposit), deposit }));
+  return key?.state === "new" ? [{ line, command: key.command }, ...missing] : missing;
 }
 
+/** Marks a deposit as done before if another import has made it since the roster was read. */
 async function send(venue, work) {
   const reports = await venue.submit(work.map(({ command }) => command));
+  reports.forEach(({ status, events }, index) => {
+    if (status === "accepted" && events.some((event) => event.duplicate)) work[index].deposit.is_done = true;
+  });
   const first = reports.findIndex(({ status }) => status !== "accepted");
   if (first === -1) return;
   const { detail, reason } = reports[first];
-  throw new Error(`The import is incomplete\nLine ${work[first].person.line}: ${detail ?? inWords(reason)}\nImport again: that adds only what is missing`);
+  const { line, deposit } = work[first];
+  const advice =
+    deposit !== undefined && FINAL_REASONS.has(reason)
+      ? `No import can make this deposit any more. Give this person 0 in a column ${deposit.asset} of the roster, import again, and make the deposit under Accounts`
+      : "Import again: that adds only what is missing";
+  throw new Error(`The import is incomplete\nLine ${line}: ${detail ?? inWords(reason)}\n${advice}`);
 }
 
 function warnings(people, page) {
