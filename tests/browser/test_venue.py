@@ -133,6 +133,36 @@ async def test_a_question_from_its_listing_to_its_payout(venue: str, page: Page)
     await expect(page.locator("#submit")).to_have_text("Market has ended")
 
 
+@pytest.mark.parametrize(
+    ("symbol", "status", "words", "choice", "traded"),
+    [
+        ("GATE1", "auction", "Its auction would trade 3 at -5.00.", None, ["3"]),
+        ("GATE2", "auction", "Nothing trades unless you uncross first.", "Cancel them without trades", []),
+        ("GATE3", "halted", "It is halted, and the prices of some orders cross.", "Uncross first", ["3"]),
+    ],
+)
+async def test_the_end_of_a_crossed_book_offers_its_trades(
+    venue: str, page: Page, symbol, status, words, choice, traded
+):
+    enter(
+        venue,
+        {**CONTRACT, "symbol": symbol, "floor_price": "-10", "cap_price": "10"},
+        {"op": "set_status", "symbol": symbol, "status": "auction"},
+        *(deposit("town", "100", symbol), deposit("wind", "100", symbol)),
+        *(order("town", "buy", "3", symbol, "-5"), order("wind", "sell", "4", symbol, "-5")),
+        {"op": "set_status", "symbol": symbol, "status": status},
+    )
+    await open_with_key(page, f"{venue}/admin", "operator")
+    await press(row(page, symbol), "End")
+    await expect(page.locator("dialog.asking")).to_contain_text(words)
+    if choice is not None:
+        await page.select_option("[name=crossed]", label=choice)
+    await send(page, "End", typed=symbol)
+    with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
+        assert [trade["quantity"] for trade in client.trades(symbol)] == traded
+        assert client.book(symbol)["status"] == "ended"
+
+
 async def test_a_schedule_is_saved_for_several_and_each_keeps_its_end(venue: str, page: Page):
     end = (int(time.time()) + 3 * 86_400) * 10**9
     enter(venue, {"op": "set_schedule", "symbol": "GADGET", "end_time": end})

@@ -2,7 +2,9 @@
 
 import { ask, assetOptions, WrongInput } from "./forms.js";
 import { counted } from "./parts.js";
+import { grouped } from "../basics/format.js";
 import { STATUS_WORDS } from "../basics/reasons.js";
+import { Instrument } from "../market/instrument.js";
 
 const OPEN_STATUSES = { trading: "Trading", auction: "Auction", closed: "Closed" };
 const FEES = [
@@ -123,13 +125,35 @@ export function clearBook(venue, { symbol }) {
   });
 }
 
-export function end(venue, { symbol, floor_price: floor }) {
-  return ask(venue, {
+/** The status `ended` uncrosses nothing. So the operator chooses if orders have gathered, or still can. */
+export async function end(venue, listing) {
+  const { symbol, floor_price: floor } = listing;
+  const book = await venue.read(`/v1/book/${symbol}?depth=1`);
+  const crossing = crossingInWords(book, new Instrument(listing));
+  const options = { uncross: "Uncross first", cancel: "Cancel them without trades" };
+  const choice = { name: "crossed", label: "Orders whose prices cross", options, value: book.status === "auction" ? "uncross" : "cancel", isWide: true };
+  const sentences = [
+    "This cancels all its orders, and cannot be undone. The symbol can never be used again.",
+    floor !== undefined && "Positions stay until you settle it.",
+    crossing !== null && `${crossing} Nothing trades unless you uncross first.`,
+  ];
+  const status = (to) => ({ op: "set_status", symbol, status: to });
+  await ask(venue, {
     title: `End ${symbol}?`,
-    text: `This cancels all its orders, and cannot be undone. The symbol can never be used again.${floor === undefined ? "" : " Positions stay until you settle it."}`,
+    text: sentences.filter(Boolean).join(" "),
+    fields: crossing === null ? [] : [choice],
     typed: symbol,
     yes: "End",
-    commands: () => [{ op: "set_status", symbol, status: "ended" }],
+    // Only an auction can be uncrossed, and the status may change while the dialog is open.
+    commands: ({ crossed }) => [...(crossed === "uncross" ? [status("auction"), { op: "uncross", symbol, status: "closed" }] : []), status("ended")],
     done: () => `${symbol} has ended`,
   });
+}
+
+/** Null if the book is not crossed and not in auction. */
+function crossingInWords({ status, indication, bids: [bid], asks: [offer] }, instrument) {
+  if (indication?.price !== undefined) return `Its auction would trade ${grouped(indication.quantity)} at ${grouped(indication.price)}.`;
+  if (status === "auction") return "It is in auction, and no prices cross yet.";
+  const isCrossed = bid !== undefined && offer !== undefined && instrument.parsePrice(bid[0]) >= instrument.parsePrice(offer[0]);
+  return isCrossed ? `It is ${status}, and the prices of some orders cross.` : null;
 }
