@@ -100,10 +100,7 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     if reason == Reason.ACCOUNT_BLOCKED.value:
         return f"an administrator can unblock the account with `raftbook account unblock {account}`"
     if reason == Reason.INSTRUMENT_OPEN.value:
-        return (
-            f"if it is in auction, let its orders trade first: `raftbook instrument uncross {symbol} --then closed`; "
-            f"otherwise stop its trading with `raftbook instrument halt {symbol}`"
-        )
+        return how_to_stop(str(symbol))
     if reason == Reason.INVALID_ORDER.value:
         return _missing_option(command["orders"][0] if "orders" in command else command)
     # The report shows an order that is closed already, which says enough.
@@ -120,6 +117,14 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     if reason == "forbidden" and account == DEFAULT_ACCOUNT:
         return f"without --account, the account is {DEFAULT_ACCOUNT}; name the key's account with --account"
     return None
+
+
+def how_to_stop(symbol: str) -> str:
+    """For a contract that is open, and so cannot be settled. Pure."""
+    return (
+        f"if it is in auction, let its orders trade first: `raftbook instrument uncross {symbol} --then closed`; "
+        f"otherwise stop its trading with `raftbook instrument halt {symbol}`"
+    )
 
 
 async def _orders_of_list(client: RaftbookClient, account: str, client_list_id: str | None) -> list[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
 from cli.display.tables import Column, FittingTable, Json, utc_time
@@ -100,6 +101,16 @@ def payout_words(payout: Json) -> str:
         f"({payout['long_per_unit']} for each unit), and shorts {payout['short_amount']} {asset} "
         f"({payout['short_per_unit']} for each unit); accounts to pay: {payout['position_count']:,}"
     )
+
+
+def skipped_trades(book: Json) -> str | None:
+    """What an uncross would trade, if anything. A book that was halted or closed crosses without an indication."""
+    symbol, indication, bids, asks = book["book"], book.get("indication", {}), book["bids"], book["asks"]
+    if "price" in indication:
+        return f"orders of {symbol} would trade {indication['quantity']} at {indication['price']} in its auction"
+    if bids and asks and Decimal(bids[0][0]) >= Decimal(asks[0][0]):
+        return f"orders of {symbol} would trade in an auction (best bid {bids[0][0]}, best ask {asks[0][0]})"
+    return None
 
 
 def needs_of(instrument: Json, now_ns: int) -> Iterator[Json]:

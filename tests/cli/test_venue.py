@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 
 import pytest
@@ -62,6 +63,38 @@ def test_a_schedule_is_entered_gets_an_end_outlasts_a_halt_and_is_removed(run, t
 
 
 @pytest.mark.system
+def test_an_end_time_keeps_the_offsets_that_were_given():
+    given = {"time_zone": "Europe/Berlin", "offsets": [{"from_s": 0, "offset_s": 7200}]}
+    with served_node({"op": "set_schedule", "symbol": "ACME", **given}) as url:
+        line = f"instrument schedule ACME --end-time 2030-01-01T00:00:00Z --url {url}"
+        (report,) = documents(CliRunner().invoke(app, line))
+    assert report["events"][0].items() >= {**given, "end_time": 1893456000 * 10**9}.items()
+
+
+@pytest.mark.system
+def test_the_trades_of_an_auction_are_not_skipped_without_a_word(run):
+    def cross(symbol):
+        run(f"instrument status {symbol} auction")
+        for side, account in (("buy", "alice"), ("sell", "bob")):
+            run(f"submit --symbol {symbol} --side {side} --quantity 2 --price 0.50 --account {account}")
+
+    cross("RAIN")
+    assert "would trade 2 at 0.50" in run("instrument status RAIN ended --yes", 1).stderr
+    warning = run("instrument status RAIN halted").stderr
+    assert warning.startswith("raftbook: warning: orders of RAIN would trade 2 at 0.50")
+    refusal = run("instrument status RAIN ended", 1).stderr
+    assert "best bid 0.50, best ask 0.50" in refusal
+    reports = [documents(run(line))[0] for line in re.findall("`raftbook (.*?)`", refusal)]
+    assert "trade" in [event["event"] for event in reports[-1]["events"]]
+    assert run("instrument status RAIN ended").stderr == ""
+
+    cross("POWER")
+    (report,) = documents(run("instrument status POWER ended --skip-auction"))
+    assert [event["event"] for event in report["events"]] == ["order_canceled"] * 2 + ["status_changed"]
+    assert "did you mean ACME" in run("instrument status ACNE ended", 1).stderr
+
+
+@pytest.mark.system
 def test_only_a_contract_takes_prices_of_zero_and_less(run, tmp_path):
     assert "not above zero" in run("submit --symbol ACME --side buy --quantity 1 --price -20", 2).stderr
     run("submit --symbol POWER --side sell --quantity 3 --price 0 --account bob --client-order-id b")
@@ -83,6 +116,8 @@ def test_a_question_is_settled_when_its_symbol_is_typed(run, monkeypatch):
     assert ",0.02,0.06" in totals
     assert "raftbook instrument halt RAIN" in run("instrument settle RAIN --price 1", 1).stderr
     monkeypatch.setattr(instrument, "_is_at_terminal", lambda: True)
+    too_early = run("instrument settle RAIN --price 1", 1, typed="RAIN\n").stderr
+    assert too_early.startswith("raftbook: RAIN is still open")
     assert "nothing was changed" in run("instrument status RAIN ended", 1, typed="y\n").stderr
     run("instrument status RAIN ended", typed="RAIN\n")
     assert "instrument settle RAIN" in run("instrument attention -o table").stdout

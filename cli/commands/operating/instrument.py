@@ -13,14 +13,15 @@ import typer
 from cli.commands.trading.market import instruments
 from cli.common import completion, options
 from cli.common.access import Access, talk
+from cli.common.diagnosis import how_to_stop
 from cli.common.submission import submit_and_report, submit_each, submits, with_plain_numbers
 from cli.display.errors import ExitCode, WrongUsageError, option_of, tell
 from cli.display.output import print_result
 from cli.display.tables import FittingTable, Json
-from cli.display.venue import ATTENTION, moment, needs_of, payout_words, timetable_view
-from raftbook.errors import ConfigError
+from cli.display.venue import ATTENTION, moment, needs_of, payout_words, skipped_trades, timetable_view
+from raftbook.errors import ConfigError, ProblemError
 from raftbook.vocabulary.commands import AddInstrument, ClearBook, SetFees, SetLimits, SetStatus, Settle, Uncross
-from raftbook.vocabulary.types import TradingStatus
+from raftbook.vocabulary.types import Reason, TradingStatus
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
@@ -48,6 +49,7 @@ Fees = Annotated[
 ]
 Result = Annotated[Any, options.fields_of_command(Settle, "symbol")]
 _SYMBOLS: Final = typer.Argument(metavar="SYMBOL...", autocompletion=completion.symbols, help="The instruments.")
+_OPEN: Final = (TradingStatus.TRADING.label, TradingStatus.AUCTION.label)
 Yes = Annotated[bool, typer.Option("--yes", help="At a terminal, do not ask for the symbol to be typed.")]
 
 app.command("list")(instruments)
@@ -126,14 +128,33 @@ def status(
         "trading; auction: orders collect until the uncross; halted: only cancels; closed: no orders; "
         "ended: all orders are canceled, and it never trades again.",
     ),
+    skip_auction: bool = options.flag("--skip-auction", "Go on, although orders of an auction would not trade."),
     yes: Yes = False,
     access: Access,
     output: options.Output = None,
 ) -> None:
     """Changes the trading status of an instrument. Changing it from auction to trading ends the auction."""
-    if new_status == TradingStatus.ENDED.label and not yes and _is_at_terminal():
+    ends = new_status == TradingStatus.ENDED.label
+    if new_status not in _OPEN and not skip_auction and (skipped := _skipped_trades(symbol, access, is_latest=ends)):
+        start = "raftbook instrument"
+        uncross = f"`{start} status {symbol} auction` and `{start} uncross {symbol} --then closed`"
+        if ends:
+            tell(f"{skipped}, so nothing was changed; first run {uncross}, or cancel its orders with --skip-auction")
+            raise typer.Exit(ExitCode.FAILED)
+        tell(f"warning: {skipped}, but the status {new_status} skips that; to let them trade, run {uncross}")
+    if ends and not yes and _is_at_terminal():
         _confirm(symbol, f"This cancels all orders of {symbol}, and it never trades again.")
     submit_and_report(SetStatus, {"symbol": symbol, "status": new_status}, access=access, output=output)
+
+
+def _skipped_trades(symbol: str, access: Access, *, is_latest: bool) -> str | None:
+    fresh = options.Read("linearizable" if is_latest else None)._asdict()
+    try:
+        return skipped_trades(talk(access, lambda client: client.book(symbol, depth=1, **fresh)))
+    except ProblemError as problem:
+        if is_latest and problem.code != Reason.UNKNOWN_SYMBOL.value:
+            raise
+        return None  # The command gets a refusal of its own, if any.
 
 
 submits(
@@ -163,7 +184,7 @@ def _can_trade(instrument: Json) -> bool:
     """One that was closed by hand stays closed. Otherwise `resume --all` would open it."""
     if instrument["status"] == "closed":
         return "phases" in instrument.get("schedule", {})
-    return instrument["status"] in ("trading", "auction")
+    return instrument["status"] in _OPEN
 
 
 @app.command()
@@ -234,10 +255,8 @@ def schedule(
         new["end_time"] = end_time
     before = {one["symbol"]: one.get("schedule", {}) for one in _timetables(symbols, access)}
     keeps_rest = file is None and not remove
-    # Without offsets, the node adds those of the next ten years.
     commands = [
-        {"op": "set_schedule", "symbol": symbol, **(old if keeps_rest else {}), **new, "offsets": None}
-        for symbol, old in before.items()
+        {"op": "set_schedule", "symbol": symbol, **(old if keeps_rest else {}), **new} for symbol, old in before.items()
     ]
     submit_each(commands, access, output)
     for symbol, old in before.items():
@@ -289,6 +308,9 @@ def settle(
         if dry_run:
             print_result(payout, output, payout_words)
             return
+        if _timetables([result["symbol"]], access)[0]["status"] in _OPEN:
+            tell(f"{result['symbol']} is still open, so nothing was changed; {how_to_stop(result['symbol'])}")
+            raise typer.Exit(ExitCode.FAILED)
         _confirm(result["symbol"], f"{payout_words(payout)}.")
     submit_and_report(Settle, result, access=access, output=output)
 
