@@ -9,10 +9,12 @@ from typing import Final
 from raftbook.config.cluster import Address, Config, LimitsConfig, NodeConfig, RaftConfig, SecurityConfig, parse_address
 from raftbook.config.toml_tables import Table, shortened
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
 from raftbook.security.certificates import HOST_NAME_PATTERN
 from raftbook.vocabulary.commands import AddAsset, Command, Entry, Run
 from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
 from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
 
 TLS_FILES: Final = {"ca_file": "certs/ca.pem", "certificate_file": "certs/{id}.pem", "key_file": "certs/{id}.key"}
@@ -167,6 +169,27 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
         if isinstance(refusal, Rejection):
             why = refusal.detail or refusal.reason.value.replace("_", " ")
             raise ConfigError(f"{table.file}: {table.header} {why}; correct it there")
+
+
+def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[str]]:
+    """For `instruments` and `schedules`, the symbols whose tables differ from what the exchange has, if any."""
+
+    def schedule_of(symbol: str) -> Schedule:
+        found = exchange.schedule(symbol) if symbol in exchange.instruments else None
+        return (found or NO_SCHEDULE)._replace(offsets=None)
+
+    configured = {one.symbol: Schedule._make(one[1:-1]) for one in config.schedules}
+    found = {
+        "instruments": [
+            one.symbol for one in config.instruments if instrument_of(one) != exchange.instruments.get(one.symbol)
+        ],
+        "schedules": [
+            one.symbol
+            for one in config.instruments
+            if configured.get(one.symbol, NO_SCHEDULE) != schedule_of(one.symbol)
+        ],
+    }
+    return {name: symbols for name, symbols in found.items() if symbols}
 
 
 def check_founding_admin(config: Config, node_id: str) -> None:

@@ -15,7 +15,7 @@ from typing import Final
 
 from structlog import get_logger
 
-from raftbook.config.checks import check_founding_admin
+from raftbook.config.checks import check_founding_admin, other_than_configured
 from raftbook.config.cluster import Config
 from raftbook.errors import ConfigError, RaftbookError
 from raftbook.listening import ListenAddress
@@ -190,8 +190,10 @@ async def _serve(
         origin=folder.origin,
     )
     log_assets(config.assets)
+    comparing = asyncio.create_task(_log_unused_tables(service), name="configuration")
     stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")
     await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
+    comparing.cancel()
     _log.info("node drains")
     if fix_door is not None:
         fix_door.stop()
@@ -205,6 +207,18 @@ async def _serve(
         stopping.result()  # Raises what `until` raised, if it did.
     _log.info("node stopped", applied_index=service.state.index)
     return EXIT_DONE
+
+
+async def _log_unused_tables(service: NodeService) -> None:
+    """A difference is no fault, since commands change the cluster and not the file."""
+    while not (service.ready and service.state.exchange.watermarks):  # noqa: ASYNC110 (no event says so)
+        await asyncio.sleep(UNTIL_INTERVAL_S)
+    if symbols := other_than_configured(service.config, service.state.exchange):
+        _log.info(
+            "the cluster keeps its instruments and schedules, which differ from the configuration",
+            **symbols,
+            fix="only a new cluster takes them from the file; to change them, use `raftbook instrument`",
+        )
 
 
 async def _wait_for_end(

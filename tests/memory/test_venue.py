@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime
 import pytest
 
 import raftbook
+from raftbook.config.checks import other_than_configured
 from raftbook.config.cluster_file import dumps, parse_config
 from raftbook.engine import contracts
 from raftbook.engine.exchange import Exchange
@@ -92,6 +93,7 @@ def test_an_end_that_passes_while_a_node_waits_for_its_peers_ends_the_instrument
     exchange, plain = Exchange(feature_level=NEWEST_LEVEL), Exchange(feature_level=NEWEST_LEVEL)
     assert exchange.apply(1, entry) == NaiveExchange(feature_level=NEWEST_LEVEL).apply(1, entry)
     assert exchange.books["POWER"].status is TradingStatus.ENDED
+    assert other_than_configured(config, exchange) == {}
     exchange.check()
     assert Exchange.from_snapshot(exchange.to_snapshot()).to_snapshot() == exchange.to_snapshot()
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 
 import httpx
+from msgspec.structs import replace
 
+from raftbook.vocabulary.commands import SetSchedule
 from tests.system.clients import new_order
 from tests.system.system_cluster import DEADLINE_S
 
@@ -57,3 +59,22 @@ async def test_a_submission_is_followed_through_the_logs_of_three_nodes_by_one_n
     assert {told(node_id, name)["submission executed"]["reason"] for node_id in cluster.node_ids} == {
         "price_too_precise"
     }
+
+
+async def test_a_restart_says_which_tables_of_the_configuration_it_does_not_apply(make_cluster):
+    cluster = make_cluster(node_count=1)
+    (acme,) = cluster.config.instruments
+    schedule = SetSchedule("ACME", time_zone="Europe/Berlin", volatility_auction_s=60)
+    cluster.config = replace(cluster.config, schedules=(schedule,))
+    await cluster.start_and_elect()
+    await cluster.terminate("n1")
+
+    def told(_):
+        lines = [json.loads(line) for line in cluster.log_path("n1").read_text().split("\n")[:-1]]
+        return [line for line in lines if "differ from the configuration" in line["event"]] or None
+
+    instruments, schedules = (acme, acme._replace(symbol="NEW")), (schedule._replace(volatility_auction_s=30),)
+    cluster.config = replace(cluster.config, instruments=instruments, schedules=schedules)
+    await cluster.start_and_elect()
+    (line,) = await cluster.wait_until(told, deadline_s=DEADLINE_S, awaited="the line about the configuration")
+    assert (line["level"], line["instruments"], line["schedules"]) == ("info", ["NEW"], ["ACME"])
