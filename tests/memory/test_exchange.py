@@ -25,6 +25,7 @@ from raftbook.errors import ConfigError, ProblemError, UnreachableError
 from raftbook.memory.history import MemoryHistory
 from raftbook.process.node_app import NodeApp
 from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.vocabulary.commands import SetSchedule
 from raftbook.vocabulary.types import PAYOUTS_PER_ENTRY
 from raftbook_bench.neighbours import held_contract
 from tests.support.memory_node import MemoryNode
@@ -171,6 +172,16 @@ def test_the_traders_follow_the_seed_and_fill_the_orders_on_their_way():
             return exchange.trades("BTCUSDT")
 
     assert run(1) == run(1) != run(2)
+
+
+def test_the_traders_go_on_without_an_instrument_that_has_ended():
+    config = replace(load_config("spot", {}), schedules=(SetSchedule("ETHBTC", end_time=1),))
+    with raftbook.in_memory(config, traders=True) as exchange:
+        exchange.advance(2)
+        exchange.set_price("BTCUSDT", 61_000)
+        assert exchange.trades("ETHBTC") == []
+        with pytest.raises(ProblemError, match="ended, so its price cannot move; use another"):
+            exchange.set_price("ETHBTC", "0.05")
 
 
 def test_set_price_keeps_the_cross_rates_and_says_what_it_cannot_do(exchange):

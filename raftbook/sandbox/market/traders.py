@@ -73,7 +73,8 @@ class Traders:
         for number in range(_MOST_ROUNDS):
             book = exchange().books[symbol]
             if book.status is not TradingStatus.TRADING:
-                detail = f"{symbol} has the status {book.status.label}, so its price cannot move; let it trade first"
+                remedy = "use another symbol" if book.status is TradingStatus.ENDED else "let it trade first"
+                detail = f"{symbol} has the status {book.status.label}, so its price cannot move; {remedy}"
                 raise ProblemError(409, "not_trading", detail)
             orders, last = self.orders(exchange(), symbol), book.last_price or target
             if number and last == target and not orders.within(Side.BUY, last) and not orders.within(Side.SELL, last):
