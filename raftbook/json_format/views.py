@@ -61,13 +61,11 @@ def instrument_to_json(instrument: Instrument, status: TradingStatus) -> Json:
     return _decode(record_text(instrument, {instrument.symbol: instrument})) | {"status": status.label}
 
 
-def listing_to_json(exchange: Exchange, symbol: str, now: int = 0) -> Json:
-    """An instrument as it is now: with its schedule, its next step after `now`, and the figures of a contract."""
-    return listing_writer(exchange, symbol, now)()
-
-
 def listing_writer(exchange: Exchange, symbol: str, now: int) -> Callable[[], Json]:
-    """Reads the state at once, which is quick. The function returns the same as `listing_to_json`, at any time."""
+    """An instrument as it is now: with its schedule, its next step after `now`, and the figures of a contract.
+
+    It reads the state at once, which is quick. The function that it returns makes the JSON, at any later time.
+    """
     book = exchange.books[symbol]
     instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract
     json: Json = {}

@@ -23,7 +23,6 @@ from raftbook.history.money.movements import (
     changes_by_payout,
     changes_by_trade,
     changes_by_transfer,
-    width_of,
 )
 from raftbook.json_format import Json, decimal_text, record_to_json
 from raftbook.vocabulary.events import AssetEvent, OrderEvent, PositionEvent, SettlementEvent, Trade, TransferEvent
@@ -175,7 +174,7 @@ class Audit:
     def _value(self, symbol: str, quantity: int, price: int) -> int:
         """What a settlement at this price pays for a position."""
         instrument = self._exchange.instruments[symbol]
-        notional = quantity * (price if quantity > 0 else price - width_of(instrument))
+        notional = quantity * (price if quantity > 0 else price - instrument.width)
         return amount_of(notional, instrument, self._quote_of(symbol))
 
     def _transfer(self, event: TransferEvent) -> None:

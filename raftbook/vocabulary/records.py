@@ -91,6 +91,11 @@ class Instrument(NamedTuple):
         return self.floor_price or 0
 
     @property
+    def width(self) -> int:
+        """The cap of a contract less its floor. It is 0 outside contracts."""
+        return (self.cap_price or 0) - self.floor
+
+    @property
     def limits(self) -> tuple[int | None, ...]:
         """The limits that orders are checked against."""
         return (

@@ -21,7 +21,7 @@ from raftbook.engine import (
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format import command_from_json, command_to_json, event_to_json, order_to_json
 from raftbook.json_format.decimals import ExchangeDecimals
-from raftbook.json_format.views import listing_to_json
+from raftbook.json_format.views import listing_writer
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, PAYOUTS_PER_ENTRY
 from tests.engine.exchanges import exchange_after, limit
 from tests.engine.script_commands import parse_command, parse_time
@@ -148,7 +148,7 @@ def test_json_has_real_prices_notionals_and_average_prices():
     assert [event_to_json(trade, exchange.instruments)["price"] for trade in outcome.trades] == ["0.00", "-20.01"]
     sell = order_to_json(exchange.order(outcome.order_id), exchange.instruments)
     assert (sell["price"], sell["notional"], sell["average_price"]) == ("-30.00", "-20.01", "-10.005")
-    listing = listing_to_json(exchange, "POWER")
+    listing = listing_writer(exchange, "POWER", 0)()
     assert (listing["floor_price"], listing["open_interest"], listing["collateral"]) == ("-500.00", "2", "9000.00")
     with pytest.raises(InvalidCommandError, match=r"^price: "):
         read(exchange, **order | {"symbol": "ACME"}, client_order_id="d", price="-1")
@@ -160,7 +160,7 @@ def test_a_title_comes_back_as_it_was(title):
     command = read(exchange, op="add_instrument", symbol="NEW", price_decimals=0, quantity_decimals=0, title=title)
     added, refused = apply(exchange, 0, command, command)
     assert [event_to_json(event, exchange.instruments)["title"] for event in (added, refused)] == [title, title]
-    assert listing_to_json(Exchange.from_snapshot(exchange.to_snapshot()), "NEW")["title"] == title
+    assert listing_writer(Exchange.from_snapshot(exchange.to_snapshot()), "NEW", 0)()["title"] == title
 
 
 @pytest.mark.parametrize("title", ["", "a\nb", "雨" * 67, "x" * 201])
@@ -182,7 +182,7 @@ def test_a_schedule_comes_back_as_it_was_written():
     assert command_to_json(command) == {"op": "set_schedule", "symbol": "ACME", **schedule}
     for event in (apply(exchange, 0, command)[0], *apply(exchange, 0, command._replace(symbol="NONE"))):
         assert event_to_json(event, exchange.instruments).items() >= schedule.items()
-    listing = listing_to_json(exchange, "ACME")
+    listing = listing_writer(exchange, "ACME", 0)()
     assert listing["schedule"] == schedule
     assert listing["next_step"] == {"time": parse_time("1970-01-01T03:15:30"), "status": "auction"}
 

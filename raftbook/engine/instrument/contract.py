@@ -96,7 +96,7 @@ class Contract:
 
     def __init__(self, instrument: Instrument, quote_decimals: int) -> None:
         self.floor: int = instrument.floor
-        self.width: int = (instrument.cap_price or 0) - instrument.floor
+        self.width: int = instrument.width
         self._factor = POWERS_OF_TEN[quote_decimals]
         self._divisor = POWERS_OF_TEN[instrument.price_decimals + instrument.quantity_decimals]
         self.positions: dict[str, Position] = {}

@@ -45,11 +45,6 @@ def fee_of(trade: Trade, instrument: Instrument, *, is_taker: bool) -> tuple[Num
     return None if fee is None or asset is None else (fee, asset)
 
 
-def width_of(instrument: Instrument) -> int:
-    """Of a contract, in the unit of its prices."""
-    return (instrument.cap_price or 0) - instrument.floor
-
-
 def changes_by_trade(trade: Trade, instrument: Instrument, assets: Mapping[str, AssetRecord]) -> list[Change]:
     """The base asset, the quote asset, the taker's fee and the maker's. An amount of zero is left out.
 
@@ -85,7 +80,7 @@ def _stakes(trade: Trade, instrument: Instrument, quote: AssetRecord) -> list[Ch
     taker = trade.taker_account, trade.taker_order_id, trade.taker_closed_quantity
     maker = trade.maker_account, trade.maker_order_id, trade.maker_closed_quantity
     buyer, seller = (taker, maker) if trade.taker_side is Side.BUY else (maker, taker)
-    width, changes = width_of(instrument), []
+    width, changes = instrument.width, []
     for (account, order_id, closed), stake in ((buyer, trade.price), (seller, width - trade.price)):
         assert closed is not None, "a trade in a contract says what it closes"
         if got := amount_of(width * closed - stake * trade.quantity, instrument, quote):

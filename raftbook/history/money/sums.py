@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from raftbook.history.money.movements import Change, buyers_fee_asset, width_of
+from raftbook.history.money.movements import Change, buyers_fee_asset
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.types import MAX_DECIMALS, POWERS_OF_TEN
 
@@ -117,7 +117,7 @@ def _amounts(values: list[int], instrument: Instrument, assets: Mapping[str, Ass
         return []
     notional_decimals = instrument.quantity_decimals + instrument.price_decimals
     if base is None:
-        received = quote, fine_units(values[4] * width_of(instrument), notional_decimals)
+        received = quote, fine_units(values[4] * instrument.width, notional_decimals)
     else:
         received = base, fine_units(values[0], instrument.quantity_decimals)
     return [

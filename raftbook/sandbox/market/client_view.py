@@ -79,7 +79,7 @@ class ClientView:
             ]
             for side in Side
         }
-        self._width = (instrument.cap_price or 0) - instrument.floor
+        self._width = instrument.width
         self._size, self._markets = size, markets
         self._rooms = {account: self._rooms_of(account, one) for account, one in holdings.items()}
         self._left = {account: dict(rooms) for account, rooms in self._rooms.items()}

@@ -55,8 +55,8 @@ def units_of(price: float, instrument: Instrument) -> int:
 def _in_range(price: int, instrument: Instrument) -> int:
     tick = instrument.tick_size
     highest = MAX_INTEGER // 8 // tick // instrument.lot_size * tick
-    if instrument.cap_price is not None:
-        highest = min(highest, instrument.cap_price - instrument.floor - tick)
+    if instrument.is_contract:
+        highest = min(highest, instrument.width - tick)
     return max(tick, min(price, highest))
 
 
