@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
 from raftbook.engine.trading.validation import refusal_of_price
 from raftbook.engine.trading_status import change_status
-from raftbook.vocabulary.codes import AUCTION, ENDED, INSTRUMENT_SETTLED, POSITION_SETTLED, TRADING
+from raftbook.vocabulary.codes import AUCTION, ENDED, INSTRUMENT_SETTLED, TRADING
 from raftbook.vocabulary.records import PositionRecord
 from raftbook.vocabulary.types import PAYOUTS_PER_ENTRY, Number, Reason
 
@@ -65,25 +65,15 @@ def pay_holders(state: State) -> None:
     left = PAYOUTS_PER_ENTRY
     while unpaid and left > 0:
         listing = unpaid[0].listing
-        settlement, contract = listing.settlement, listing.contract
-        assert settlement is not None
+        contract = listing.contract
         assert contract is not None
-        price, decimals = contract.settlement_price, settlement.quote_decimals
+        price = contract.settlement_price
         assert price is not None, "only a settled contract is paid"
-        told_price = (price + contract.floor, listing.price_decimals)
         while contract.holders and left > 0:
             left -= 1
             position, amount = contract.pay_next(price)
-            state.journal.changed(
-                POSITION_SETTLED,
-                listing.symbol,
-                position.account,
-                told_price,
-                (position.quantity, listing.quantity_decimals),
-                settlement.quote_asset,
-                (amount, decimals),
-                (capped(amount - position.paid), decimals),
-            )
+            profit = capped(amount - position.paid)
+            state.journal.position_settled(listing, price + contract.floor, position, amount, profit)
         if not contract.holders:
             unpaid.popleft()
 

@@ -21,6 +21,7 @@ from raftbook.vocabulary.codes import (
     NONE,
     ORDER_ACCEPTED,
     ORDER_FILLED,
+    POSITION_SETTLED,
     STATUS_CHANGED,
     TICKED,
     TRADE,
@@ -46,7 +47,8 @@ from raftbook.vocabulary.types import EventKind, Number, Reason, Side
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.instrument.listing import Fees, Settlement
+    from raftbook.engine.instrument.contract import Position
+    from raftbook.engine.instrument.listing import Fees, Listing, Settlement
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
     from raftbook.vocabulary.commands import CancelAll
@@ -58,6 +60,7 @@ _TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
 _HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
 _HEAD_WITH_FEE_ASSETS: Final = array_head(20) + bytes((TRADE,))
 _HEAD_IN_CONTRACT: Final = array_head(22) + bytes((TRADE,))
+_POSITION_SETTLED_HEAD: Final = array_head(10) + bytes((POSITION_SETTLED,))
 _NO_FEE_ASSETS: Final = bytes((NIL, NIL))
 _TRADE: Final = EventKind.TRADE
 _SIDES: Final = {side.value: side for side in Side}
@@ -79,13 +82,13 @@ def _fee_asset(settlement: Settlement | None, order: Order) -> str | None:
     return settlement.base_asset if settlement.pays_in_base(order.side) else settlement.quote_asset
 
 
-def _write_fee(out: BytesWriter, fee: i64, decimals: i64) -> None:
-    """A Number. A fee may be below zero."""
+def _write_number(out: BytesWriter, mantissa: i64, decimals: i64) -> None:
+    """A Number. It may be below zero."""
     out.append(SHORT_ARRAY | 2)
-    if fee < 0:
-        out.write(encode_plain(fee))
+    if mantissa < 0:
+        out.write(encode_plain(mantissa))
     else:
-        write_integer(out, fee)
+        write_integer(out, mantissa)
     write_integer(out, decimals)
 
 
@@ -96,7 +99,7 @@ def write_fee_of(out: BytesWriter, order: Order, is_maker: bool) -> None:
         out.append(NIL)
         out.append(NIL)
     else:
-        _write_fee(out, settlement.maker_fee if is_maker else settlement.taker_fee, _fee_decimals(settlement, order))
+        _write_number(out, settlement.maker_fee if is_maker else settlement.taker_fee, _fee_decimals(settlement, order))
         out.write(encode_plain(_fee_asset(settlement, order)))
 
 
@@ -377,8 +380,8 @@ class Journal:
         out.append(side)
         out.append(TRUE if in_auction else FALSE)
         if settlement is not None:
-            _write_fee(out, settlement.maker_fee, _fee_decimals(settlement, maker))
-            _write_fee(out, settlement.taker_fee, _fee_decimals(settlement, taker))
+            _write_number(out, settlement.maker_fee, _fee_decimals(settlement, maker))
+            _write_number(out, settlement.taker_fee, _fee_decimals(settlement, taker))
             if settlement.base_fee_balance is not None:
                 out.write(encode_plain(_fee_asset(settlement, maker)))
                 out.write(encode_plain(_fee_asset(settlement, taker)))
@@ -536,6 +539,21 @@ class Journal:
     def repeated_book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
         """The answer to a repeated command: it has no sequence number, and ends with `duplicate`."""
         self._write((kind, book.symbol, None, self.log_index, self.time, *fields, True))
+
+    def position_settled(self, listing: Listing, price: i64, position: Position, amount: i64, profit: i64) -> None:
+        """`price` is as people see it, not from the floor. An entry can have a thousand of these events."""
+        out, settlement = self._out, listing.settlement
+        assert settlement is not None
+        self.event_count += 1
+        out.write(_POSITION_SETTLED_HEAD)
+        out.write(self._place)
+        out.write(listing.text)
+        write_text(out, position.account)
+        _write_number(out, price, listing.price_decimals)
+        _write_number(out, position.quantity, listing.quantity_decimals)
+        write_text(out, settlement.quote_asset)
+        _write_number(out, amount, settlement.quote_decimals)
+        _write_number(out, profit, settlement.quote_decimals)
 
     def ticked(self) -> None:
         self.changed(TICKED)
