@@ -157,7 +157,7 @@ def _refusal_of_logon(
             return Reason.STALE_CONNECTION
         return None if session.outbox.allows(command.next_outgoing) else Reason.WRONG_NUMBER
     if session is None:
-        return None if sessions.has_room_for(command.account) else Reason.TOO_MANY_SESSIONS
+        return None if sessions.has_room_for(command.account, command.session_type) else Reason.TOO_MANY_SESSIONS
     return Reason.WRONG_NUMBER if session.awaits_reset and not command.resets else None
 
 

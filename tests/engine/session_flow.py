@@ -52,10 +52,13 @@ class SessionFlow:
         self._count = 0
 
     def begin(self) -> list[LoggedCommand]:
-        """The first logons. In a crowd, the last one is one too many."""
+        """The first logons. In a crowd, the last one of each type is one too many."""
         first = [SessionLogon(account, None, SessionType.TRADING, 0, "n1.1", 0) for account in ACCOUNTS]
-        suffixes = range(MOST_SESSIONS_OF_ACCOUNT if self._is_crowded else 1)
-        return [*first, *(SessionLogon("bob", f"c{one}", SessionType.DROP_COPY, 0, "n1.1", 0) for one in suffixes)]
+        half = MOST_SESSIONS_OF_ACCOUNT // 2
+        types = [SessionType.DROP_COPY] + self._is_crowded * (
+            [SessionType.DROP_COPY] * half + [SessionType.TRADING] * half
+        )
+        return [*first, *(SessionLogon("bob", f"c{one}", kind, 0, "n1.1", 0) for one, kind in enumerate(types))]
 
     def elapsed(self) -> int:
         return self.numbers.choice((3, 4, 7)) * DAY_NS if self._now_and_then(0.015) else 0

@@ -116,6 +116,15 @@ def test_each_new_session_takes_room_from_the_others_until_there_are_too_many():
     assert apply(exchange, "logon alice seen=1")[0].accepted
 
 
+@pytest.mark.parametrize(("accounts", "most"), [(1, 10), (100, 500)])
+def test_drop_copies_leave_half_of_the_places_to_traders(accounts, most):
+    copies = [
+        SessionLogon(f"a{one % accounts}", f"c{one}", SessionType.DROP_COPY, 0, "n1.1", 0) for one in range(most + 1)
+    ]
+    *_, last, beyond, trader = apply(exchange_after(), *copies, "logon a0 seen=0")
+    assert (last.accepted, beyond.events[0].reason, trader.accepted) == (True, Reason.TOO_MANY_SESSIONS, True)
+
+
 def test_names_and_marks_take_no_more_room_than_the_reports():
     exchange = exchange_after(
         INSTRUMENT, "logon alice seen=0", "1.1 in=2: alice buy 5 A @ 9 id=a", closed_orders_kept=1

@@ -15,7 +15,14 @@ from raftbook.engine.sessions.session import Session
 from raftbook.engine.state.event_writer import Observer, write_fee_of, write_order
 from raftbook.vocabulary.codes import FILLED, MASS_CANCELED, NONE, ORDER_ACCEPTED, SESSION_CHANGED, TRADE
 from raftbook.vocabulary.event_bytes import FALSE, NIL, SHORT_ARRAY, TRUE, encode_plain, write_integer, write_text_bytes
-from raftbook.vocabulary.types import MAX_INTEGER, MOST_SESSIONS, MOST_SESSIONS_OF_ACCOUNT, SESSIONS_KEPT_NS, Reason
+from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    MOST_SESSIONS,
+    MOST_SESSIONS_OF_ACCOUNT,
+    SESSIONS_KEPT_NS,
+    Reason,
+    SessionType,
+)
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -24,7 +31,6 @@ if TYPE_CHECKING:
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.records import SessionRecord
-    from raftbook.vocabulary.types import SessionType
 
 REPORTS_OF_ONE: Final = 10
 """A session keeps at most CLOSED_ORDERS_KEPT times as many reports."""
@@ -42,6 +48,13 @@ _ICEBERG_REFRESH: Final = Reason.ICEBERG_REFRESH
 def forget_time(session: Session) -> int | None:
     """The log time at which the session is forgotten if it stays idle."""
     return None if session.idle_since is None else min(session.idle_since + SESSIONS_KEPT_NS, MAX_INTEGER)
+
+
+def _has_room(sessions: list[Session], most: int, session_type: SessionType) -> bool:
+    """Drop copies get at most half of the places. So a key that only reads cannot keep traders out."""
+    if session_type is SessionType.DROP_COPY and sum([one.is_drop_copy for one in sessions]) >= most // 2:
+        return False
+    return len(sessions) < most
 
 
 def _write_optional(out: BytesWriter, text: str | None) -> None:
@@ -101,9 +114,10 @@ class Sessions(Observer):
                 return session
         return None
 
-    def has_room_for(self, account: str) -> bool:
-        """Whether a logon may create one more session of the account."""
-        return len(self.by_id) < MOST_SESSIONS and len(self.by_account.get(account, [])) < MOST_SESSIONS_OF_ACCOUNT
+    def has_room_for(self, account: str, session_type: SessionType) -> bool:
+        """Whether a logon may create one more such session. O(sessions)."""
+        account_has_room = _has_room(self.by_account.get(account, []), MOST_SESSIONS_OF_ACCOUNT, session_type)
+        return account_has_room and _has_room([*self.by_id.values()], MOST_SESSIONS, session_type)
 
     def records(self) -> list[SessionRecord]:
         """All sessions, by id. O(sessions)."""

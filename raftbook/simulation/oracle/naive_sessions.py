@@ -149,7 +149,10 @@ class NaiveSessions:
             session.mark(command.next_outgoing)
             session.change(ended_orderly=True)
         elif session is None:
-            refuse_unless(len(self.sessions) < 1_000 and len(self._of(command.account)) < 20, Reason.TOO_MANY_SESSIONS)
+            for others, most in ((self.sessions, 1_000), (self._of(command.account), 20)):
+                copies = [other for other in others if other.record.session_type is SessionType.DROP_COPY]
+                is_too_many_copies = command.session_type is SessionType.DROP_COPY and len(copies) >= most / 2
+                refuse_unless(len(others) < most and not is_too_many_copies, Reason.TOO_MANY_SESSIONS)
             self._last_id += 1
             named = (self._last_id, *command[:3])
             session = NaiveSession(SessionRecord(*named, 0, None, None, False, True, 1, 1, 1, False, 0, 0, None))

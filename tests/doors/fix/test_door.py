@@ -59,7 +59,7 @@ async def test_requests_and_their_answers():
             ("35=x|320=l|559=4", "35=y|320=l|560=0|393=1|893=Y|146=1|55=ACME|561=1|58=tick_size=0.01"),
             ("35=x|320=l|559=0|55=NONE", "560=2|393=0"),
             ("35=x|320=l|559=1", "560=1"),
-            ("35=D|11=a", "35=j|380=3"),
+            ("35=D|11=a", "380=3|58=a session with RAFTBOOK-MD does not take MsgType D; send it to RAFTBOOK"),
         ):
             (text,) = await client.ask(request)
             assert has(text, answer), (request, text)

@@ -76,7 +76,7 @@ async def test_an_administrator_loses_no_report_by_mistake():
         counts = ['connections{session_type="trading"} 0.0', 'connections{session_type="market_data"} 1.0']
         assert {"sessions 1.0", "refused_logons_total 1.0", "waiting_reports_ratio 1.0", *counts} <= {*lines}
 
-        await admin.forget_fix_session(*ALICE, accept_report_loss=True)
+        assert (await admin.forget_fix_session(*ALICE, accept_report_loss=True))["forget_at"] is None
         assert (await admin.fix_sessions(), len(await admin.orders(account="alice"))) == ([], 1)
 
 

@@ -65,7 +65,7 @@ async def test_requests_their_answers_and_a_drop_copy():
             ("35=H|11=caf\xe9", "103=5"),
             ("35=AF|584=m|585=1|55=NONE", "911=0|912=Y|103=1|55=[N/A]|54=7"),
             ("35=x|320=l|559=4", "35=y|55=ACME"),
-            ("35=V|262=a", "35=j|380=3"),
+            ("35=V|262=a", "380=3|58=a session with RAFTBOOK does not take MsgType V; send it to RAFTBOOK-MD"),
         ):
             await check(client, [request], answer)
         venue.node.restore_from_itself()

@@ -41,6 +41,7 @@ from raftbook.doors.fix.protocol.codec import (
     written,
 )
 from raftbook.doors.fix.protocol.logon import Logon, Purpose, purpose_of, read_logon
+from raftbook.doors.fix.protocol.orders import ORDER_KINDS
 from raftbook.doors.fix.protocol.service import (
     UNSUPPORTED_KIND,
     Numbering,
@@ -68,6 +69,11 @@ _ANSWERED: Final = ""
 _LOGOUT: Final = parse("35=5\x01")
 """Held in place of the next message, so that our Logout waits for the answers before it."""
 _MAX_NOTE_CHARACTERS: Final = 200
+_PURPOSES: Final = {
+    **dict.fromkeys((*ORDER_KINDS, kinds.ORDER_STATUS_REQUEST, kinds.ORDER_MASS_STATUS_REQUEST), Purpose.TRADING),
+    **dict.fromkeys((kinds.MARKET_DATA_REQUEST, kinds.SECURITY_STATUS_REQUEST), Purpose.MARKET_DATA),
+}
+"""Which session takes a message that another one does not."""
 
 
 class Now(NamedTuple):
@@ -516,6 +522,8 @@ class Session:
             raise FieldError(tags.MSG_TYPE, WRONG_KIND, "is not a valid MsgType")
         elif kind != kinds.HEARTBEAT and not service.take(message, self.next_incoming):
             text = f"a session with {self._target} does not take MsgType {kind}"
+            if kind in _PURPOSES:
+                text += f"; send it to {self._comp_id}{_PURPOSES[kind].value}"
             service.reject(Reject(number, kind, None, UNSUPPORTED_KIND, text), self.next_incoming)
 
     def _take_early(self, message: Message, number: int) -> None:

@@ -98,7 +98,9 @@ class FixSessionHandlers(Handlers):
             caller_of(request.scope), session.session_id, action, refuses_loss=refuses_loss
         )
         state = self._reads.state
-        return Answer(self._document(state.exchange.sessions.get(session.session_id) or session), state.index)
+        kept = state.exchange.sessions.get(session.session_id)
+        document = self._document(kept) if kept is not None else {**self._document(session), "forget_at": None}
+        return Answer(document, state.index)
 
     def _find(self, sender: str, target: str) -> Session:
         sessions = {self._names(one): one for one in self._reads.state.exchange.sessions.by_id.values()}
