@@ -95,6 +95,9 @@ CONFIGURATION_ORIGIN: Final = "configuration"
 READY_LAG_ENTRIES: Final = 64
 """A node this far behind what the leader had committed a moment ago still counts as caught up."""
 
+PAYOUT_PAUSE_S: Final = 0.01
+"""A leader waits so long after an entry before it logs one that only pays holders. So an order seldom waits for one."""
+
 _NS: Final = 1_000_000_000
 
 _OF_NODES: Final = (AddNode, PromoteNode, RemoveNode)
@@ -181,6 +184,8 @@ class Member:
         self._lost_connections = LostConnections(folder.origin)
         self._last_logoff = 0
         """The sequence of the last logoff that this member has made for another node."""
+        self._pause_after, self._pause_ends_at = 0, 0.0
+        """The last entry that left holders unpaid, and the end of its PAYOUT_PAUSE_S."""
         self._without_clock: set[str] = set()
         """Peers of an earlier release, which neither tell their wall clock nor understand ours."""
         self._last_snapshot_index = folder.state.index
@@ -512,8 +517,16 @@ class Member:
             due_at = min(due_at, self._gossip.due_at)
         next_expiry = self.state.exchange.next_expiry
         if next_expiry is not None and self.raft.in_flight == 0 and self._may_propose:
-            due_at = min(due_at, self._clock() + (next_expiry - self._agreed_clock_ns()) / _NS)
+            due_at = min(due_at, self._clock() + self._wait_for_empty_entry_s(next_expiry))
         return due_at
+
+    def _wait_for_empty_entry_s(self, next_expiry: int) -> float:
+        """Holders are paid by this member's own clock, since log time can be far ahead of the agreed one."""
+        if not self.state.exchange.timetable.unpaid:
+            return (next_expiry - self._agreed_clock_ns()) / _NS
+        if self._pause_after != self.state.index:
+            self._pause_after, self._pause_ends_at = self.state.index, self._clock() + PAYOUT_PAUSE_S
+        return self._pause_ends_at - self._clock()
 
     def hand_over(self) -> bool:
         """Begin to give leadership away, if this member has it, if possible to one with room on its disk.
@@ -581,10 +594,10 @@ class Member:
                 entered_at = [run.origin.rpartition(".")[0] for run in runs]
                 self.raft.propose(encode_entry(self._agreed_clock_ns(), runs), entered_at)
             next_expiry = self.state.exchange.next_expiry
-            if next_expiry is not None and self.raft.in_flight == 0 and (now := self._agreed_clock_ns()) >= next_expiry:
+            if next_expiry is not None and self.raft.in_flight == 0 and self._wait_for_empty_entry_s(next_expiry) <= 0:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
                 # has expired up to log time. So this entry settles it, and no second one is logged.
-                self.raft.propose(encode_entry(now, []))
+                self.raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     @property
     def _may_gossip(self) -> bool:

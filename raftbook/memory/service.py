@@ -99,7 +99,7 @@ class MemoryService:
         for observer in (self._publisher, self._feed_keeper, self.history):
             observer.applied(index)
         self._is_applying = False
-        while runs and self.state.exchange.timetable.unpaid:  # A leader would log these entries at once.
+        while runs and self.state.exchange.timetable.unpaid:  # A leader would log these entries soon.
             self._apply([])
         return result
 

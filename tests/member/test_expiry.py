@@ -6,15 +6,25 @@ import random
 
 import pytest
 
-from raftbook.member.member import Member, MemberSettings
+from raftbook.member.member import PAYOUT_PAUSE_S, Member, MemberSettings
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.replication.syncobj import use_clock
 from raftbook.simulation.world.disk import SimulatedDisk
 from raftbook.vocabulary import encode_command, split_entry
-from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder, Tick
-from raftbook.vocabulary.types import NO_ORIGIN, Number, OrderStatus, OrderType, Side, TimeInForce
+from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder, RaiseLevel, Settle, Tick
+from raftbook.vocabulary.types import (
+    NEWEST_LEVEL,
+    NO_ORIGIN,
+    PAYOUTS_PER_ENTRY,
+    Number,
+    OrderStatus,
+    OrderType,
+    Side,
+    TimeInForce,
+)
+from raftbook_bench.neighbours import held_contract
 
 START_NS = 1_800_000_000_000_000_000
 SECOND_NS = 1_000_000_000
@@ -206,6 +216,24 @@ def test_a_leader_whose_clock_is_behind_log_time_logs_nothing_before_it_gets_to_
     node.pass_time(2.0)
     assert node.last_index == index + 1
     assert node.statuses() == {"gone": OrderStatus.EXPIRED}
+
+
+@pytest.mark.parametrize("log_time_ahead_s", [0, 3600])
+def test_entries_that_only_pay_holders_leave_pauses_for_orders(make_node, log_time_ahead_s):
+    node = make_node()
+    node.enter(RaiseLevel(NEWEST_LEVEL))
+    node.wall_ns += log_time_ahead_s * SECOND_NS
+    node.enter(*held_contract(2 * PAYOUTS_PER_ENTRY + 2))
+    node.wall_ns -= log_time_ahead_s * SECOND_NS
+    node.enter(Settle("RAIN", Number(1, 0)))
+    exchange, index = node.member.state.exchange, node.last_index
+    for entries, holders in ((0, PAYOUTS_PER_ENTRY + 2), (1, 2)):
+        assert (node.last_index - index, len(exchange.positions())) == (entries, holders)
+        assert node.member.due_at == pytest.approx(Alone.now_s + PAYOUT_PAUSE_S)
+        Alone.now_s += PAYOUT_PAUSE_S
+        node.step()
+    node.pass_time(1.0)
+    assert (node.last_index - index, len(exchange.positions())) == (2, 0)
 
 
 def test_a_clock_that_stands_still_logs_nothing(make_node):
