@@ -242,16 +242,18 @@ class NodeVisit(Visit):
         mass_cancels = [at for at, (_, request) in enumerate(steps) if type(request) is CancelAll]
         steps = steps[: max(1, mass_cancels[0])] if mass_cancels else steps
         requests = [request for _, request in steps if request is not None]
-        if requests:
+        checked = [] if self.caller.is_unrestricted else requests
+        if checked:
             self.caller.check_current()
-        for command in requests:
+        for command in checked:
             self.caller.check_command(command)
         step, request = steps[0]
         if isinstance(request, CancelAll) and isinstance(step, SessionRequest):
             steps = [(step._replace(canceled_before=self._canceled_before(request) or None), request)]
         first_sequence = self._service.enter_for_session(account, steps)
-        for command in requests:
+        if requests:
             self._canceling = None
+        for command in checked:
             self.caller.count_orders(command)
         return range(first_sequence, first_sequence + len(steps))
 

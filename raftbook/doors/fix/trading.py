@@ -31,7 +31,8 @@ class _DeskLog:
         return self._reads.feed.exchange
 
     def may_ask(self, outstanding: int, /) -> bool:
-        return self._visit.has_room(outstanding) and count_request(self._visit.caller, self._connection)
+        caller = self._visit.caller
+        return self._visit.has_room(outstanding) and (caller.is_unrestricted or count_request(caller, self._connection))
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
         try:

@@ -111,6 +111,7 @@ _SYMBOLS: Final = TextCheck(SYMBOL_PATTERN)
 _new_tuple: Final[Any] = tuple.__new__
 """Makes a NamedTuple from all its fields, in a third of the time."""
 assert NewOrder._fields[-5:] == ("trailing_percent", "proceeds", "if_reached", "generation", "label")
+assert ReplaceOrder._fields[5:] == ("not_after", "stop_price", "display_quantity", "expire_time")
 
 
 class Terms(NamedTuple):
@@ -357,16 +358,18 @@ def _change(message: Message, account: str) -> OrderRequest:
         raise _invalid("a replace cannot have CashOrderQty (152); use OrderQty (38)")
     if terms.symbol is not None and not _SYMBOLS.allows(terms.symbol.encode()):
         raise _invalid("a replace cannot change symbol; cancel the order, and enter a new one")
-    command = ReplaceOrder(
+    fields: object = (
         account,
-        None,
+        None,  # order_id
         original,
         _price(message, tags.PRICE),
         _quantity(message, tags.ORDER_QTY, 0),
-        stop_price=_price(message, tags.STOP_PX),
-        display_quantity=_quantity(message, tags.MAX_FLOOR, 0),
-        expire_time=_expire_time(message),
+        None,  # not_after
+        _price(message, tags.STOP_PX),
+        _quantity(message, tags.MAX_FLOOR, 0),
+        _expire_time(message),
     )
+    command: ReplaceOrder = _new_tuple(ReplaceOrder, fields)
     if terms.trailing_percent is not None and command.price is None:
         terms = terms._replace(order_type=None)  # A missing price stays, so this may be a stop_limit too.
     return OrderRequest(command, name, terms)
