@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import csv
 import json
+from contextlib import closing
+from functools import partial
+from secrets import token_hex
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,9 +16,15 @@ from raftbook import RaftbookClient
 from raftbook.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.config.cluster_file import dumps
 from raftbook.errors import ProblemError
+from raftbook.json_format import command_from_json
 from raftbook.offline import StoredNode
 from raftbook.offline.backup import verify_backup
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.commands import RaiseLevel
+from tests.engine.script_commands import parse_command
+from tests.offline.written_node import START_TIME, WrittenNode
 from tests.support.certificates import make_certificates
+from tests.support.contracts import CONTRACTS, XETRA, trade
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S, SMALL_RESERVE_BYTES
 
@@ -66,6 +76,15 @@ async def wait_for_log(cluster: SystemCluster, node_id: str, words: str) -> None
     async with asyncio.timeout(DEADLINE_S):
         while words not in cluster.log_path(node_id).read_text():  # noqa: ASYNC110 (no event tells it)
             await asyncio.sleep(0.05)
+
+
+async def start_for_practice(cluster: SystemCluster, restored: dict) -> str:
+    """Runs the command that `restore --practice` has printed. Returns the node's URL."""
+    cluster.node_environments["practice"] = {"RAFTBOOK_LIMITS_STORAGE_RESERVE_BYTES": str(SMALL_RESERVE_BYTES)}
+    cluster.log_path("practice").touch()
+    cluster.run("practice", *restored["next"].split()[1:])
+    await wait_for_log(cluster, "practice", "node started")
+    return restored["url"]
 
 
 async def test_a_lost_cluster_comes_back_from_one_backup_and_keeps_an_old_machine_out(make_cluster):
@@ -133,11 +152,7 @@ async def test_a_copy_for_practice_runs_beside_the_live_cluster(make_cluster):
     backup, made = await backed_up(cluster)
     restored = await done(cluster, "restore", backup, "--practice")
     assert restored["cluster_id"] != made["cluster_id"]
-    url = restored["url"]
-    cluster.node_environments["practice"] = {"RAFTBOOK_LIMITS_STORAGE_RESERVE_BYTES": str(SMALL_RESERVE_BYTES)}
-    cluster.log_path("practice").touch()
-    cluster.run("practice", *restored["next"].split()[1:])
-    await wait_for_log(cluster, "practice", "node started")
+    url = await start_for_practice(cluster, restored)
     async with RaftbookClient(url) as client:
         assert (await client.submit(order("played")))["status"] == "accepted"
         assert client.urls == (url,)
@@ -148,6 +163,48 @@ async def test_a_copy_for_practice_runs_beside_the_live_cluster(make_cluster):
     assert await open_orders(cluster.url("n3")) == ["kept"]
     await done(cluster, "verify", "--url", cluster.url("n1"))
     assert not any(KEPT_OUT in cluster.log_path(node_id).read_text() for node_id in (*cluster.node_ids, "practice"))
+
+
+async def test_a_backup_from_the_middle_of_a_payout_is_audited_restored_and_paid_once(make_cluster, tmp_path):
+    holders = [f"h{number}" for number in range(1_100)]  # An entry pays 1,000 accounts.
+    new_id = partial(token_hex, 8)
+    money = {"op": "deposit", "asset": "USD", "amount": "1", "reference": "r"}
+    with closing(WrittenNode(tmp_path / "n1")) as node:
+        node.enter(RaiseLevel(4), *(command_from_json(json.dumps(one)) for one in CONTRACTS))
+        node.enter(parse_command("bob sell 2 POWER @ -20 id=s"), parse_command("alice buy 2 POWER @ -20 id=b"))
+        for entry in (
+            [{"op": "set_schedule", "symbol": "POWER", **XETRA}],
+            [{**money, "account": name} for name in holders],
+            [one for name in holders for one in trade("RAIN", "0.70", "1", buyer=name)],
+            [{"op": "set_status", "symbol": "RAIN", "status": "halted"}],
+            [{"op": "settle", "symbol": "RAIN", "price": "1"}],
+        ):
+            commands = (command_from_json(json.dumps(one), generate_client_order_id=new_id) for one in entry)
+            node.enter(*(with_offsets(command, START_TIME) for command in commands))
+    cluster, backup = make_cluster(), str(tmp_path / "backup")
+    cluster.folder.mkdir()
+    await done(cluster, "backup", backup, "--config", "local-3", "--id", "n1", "--data-dir", str(tmp_path))
+    dumped = (await run(cluster, "log", "dump", "--data-dir", backup)).stdout
+    assert all(words in dumped for words in ('"price":"-20"', '"time_zone":"Europe/Berlin"', '"op":"settle"'))
+    # POWER has 9,000. Of the holders of RAIN, bob and 999 others are paid.
+    assert (await done(cluster, "log", "audit", "--data-dir", backup))["assets"][0]["collateral"] == "9101.00"
+
+    url = await start_for_practice(cluster, await done(cluster, "restore", backup, "--practice"))
+    async with RaftbookClient(url) as client, asyncio.timeout(DEADLINE_S):
+        while await client.positions(symbol="RAIN", consistency="linearizable"):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        assert [(one["quantity"], one["paid"]) for one in await client.positions(account="alice")] == [("2", "960.00")]
+        assert (await client.schedule("POWER"))["schedule"]["time_zone"] == "Europe/Berlin"
+        assert [one["balance"] for one in await client.ledger(account=holders[-1])] == ["1.30", "0.30", "1.00"]
+
+    async def exported(what: str, symbol: str) -> list[dict[str, str]]:
+        await done(cluster, "history", "export", "out.csv", "--what", what, "--symbol", symbol, "--url", url)
+        return [*csv.DictReader((cluster.folder / "out.csv").read_text().splitlines())]
+
+    paid = [(one["account"], one["amount"]) for one in await exported("settlements", "RAIN")]
+    assert sorted(paid) == sorted([("bob", "0.00"), *((name, "1.00") for name in holders)])
+    assert len(await exported("trades", "RAIN")) == len(holders)
+    assert [one["price"] for one in await exported("fills", "POWER")] == ["-20.00", "-20.00"]
 
 
 @pytest.mark.parametrize("has_tls", [False, True])
