@@ -44,6 +44,19 @@ def test_a_node_certificate_names_the_node_and_its_hosts():
     assert isinstance(certificate.public_key(), ec.EllipticCurvePublicKey)
 
 
+def test_a_node_certificate_has_what_phones_demand():
+    """Apple's rules: support.apple.com/en-us/103769. Android installs only a certificate that says it is a CA."""
+    authority = certificates.new_authority(now=NOW)
+    certificate = certificates.new_node_certificate(authority, "n1", ["192.168.1.20"], now=NOW).certificate
+    extensions = certificate.extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert [str(address) for address in names.get_values_for_type(x509.IPAddress)] == ["192.168.1.20"]
+    assert x509.ExtendedKeyUsageOID.SERVER_AUTH in extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    assert certificate.not_valid_after_utc - certificate.not_valid_before_utc < timedelta(days=825)
+    assert {one.signature_hash_algorithm.name for one in (certificate, authority.certificate)} == {"sha256"}
+    assert authority.certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+
+
 def test_a_requested_certificate_is_for_the_key_of_the_request_and_says_what_the_ca_wants():
     authority = certificates.new_authority(now=NOW)
     key = certificates.new_key()
