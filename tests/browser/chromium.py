@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import io
 import os
 import shutil
 from typing import TYPE_CHECKING, Final
 
+from PIL import Image
+
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from playwright.async_api import Browser, Playwright
 
 NAMES: Final = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
@@ -35,3 +40,9 @@ async def launch(playwright: Playwright) -> Browser:
     if os.geteuid() == 0:
         options.append("--no-sandbox")  # Which chromium asks of root, as CI is.
     return await playwright.chromium.launch(executable_path=path, args=options)
+
+
+def save_small(screenshot: bytes, path: Path) -> None:
+    """With 256 colors, a picture takes less than half of the room."""
+    picture = Image.open(io.BytesIO(screenshot)).convert("RGB")
+    picture.quantize(method=Image.Quantize.MAXCOVERAGE, kmeans=2).save(path, optimize=True)

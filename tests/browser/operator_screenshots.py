@@ -1,6 +1,7 @@
 """Pictures of the operator's page: python -m tests.browser.operator_screenshots FOLDER.
 
-It starts a node of its own. The file admin.png is that of docs/images. The others show the further views.
+It starts a node of its own. The files admin.png and question.png are those of docs/images.
+The others show the further views.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from pathlib import Path
 
 from playwright.async_api import async_playwright
 
-from tests.browser.chromium import launch
+from tests.browser.chromium import launch, save_small
 from tests.browser.test_keys import guarded_cluster
 from tests.browser.test_venue import CONTRACT, deposit, enter, open_with_key, order, press
 
@@ -34,7 +35,10 @@ VENUE = (
     {"op": "set_schedule", "symbol": "ACME", "time_zone": "Europe/Berlin", "phases": HOURS},
     {"op": "set_schedule", "symbol": "POWER-12", "phases": BATCHES},
     *(order("alice", "buy", "8", "POWER-12", "-15"), order("bob", "sell", "6", "POWER-12", "-18")),
-    *(order("bob", "buy", "40", "FINAL", "0.41"), order("bob", "sell", "60", "FINAL", "0.44")),
+    *(order(account, side, str(5 + cents * 37 % 90), "FINAL", f"0.{cents}")
+      for cents in (43, 41, 44, 46, 45, 47, 49, 48, 46, 47) for account, side in (("bob", "sell"), ("alice", "buy"))),
+    *(order("bob", "buy" if cents < 47 else "sell", str(20 + cents * 53 % 170), "FINAL", f"0.{cents}")
+      for cents in range(38, 56)),
     {"op": "set_status", "symbol": "RAIN", "status": "ended"},
     {"op": "set_status", "symbol": "GADGET", "status": "halted"},
 )  # fmt: skip
@@ -51,7 +55,7 @@ async def take_pictures(data: Path, folder: Path) -> None:
             await page.locator(f"#views [aria-current][href='#{view.partition('/')[0]}']").wait_for()
             await page.locator("#view").wait_for()
             name = "admin" if view == "instruments" else f"admin-{view.replace('/', '-')}"
-            await page.screenshot(path=folder / f"{name}.png")
+            save_small(await page.screenshot(), folder / f"{name}.png")
         await press(page, "Edit")
         await page.locator("dialog.asking").wait_for()
         await page.screenshot(path=folder / "admin-form.png")
@@ -59,9 +63,9 @@ async def take_pictures(data: Path, folder: Path) -> None:
         await page.fill("#account", "alice")
         await page.locator(".side.sell").click()
         await page.fill("#ticket-quantity", "10")
-        await page.set_viewport_size({"width": 1440, "height": 900})
+        await page.set_viewport_size({"width": 1440, "height": 760})
         await page.locator("#about-position", has_text="Yes").wait_for()
-        await page.screenshot(path=folder / "question.png")
+        save_small(await page.screenshot(), folder / "question.png")
         await browser.close()
 
 

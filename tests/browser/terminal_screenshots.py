@@ -1,0 +1,66 @@
+"""Pictures of the terminal: python -m tests.browser.terminal_screenshots FOLDER.
+
+It starts a sandbox of its own, and takes about a minute. The files are those of docs/images.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import re
+import sys
+import time
+from pathlib import Path
+
+from playwright.async_api import async_playwright
+from rich.console import Console
+
+from cli.display.live_book import LiveLadder, live_ladder, node_names
+from cli.top.app import TopApp
+from cli.top.source import Source
+from raftbook.client import RaftbookClient
+from raftbook.sandbox import Sandbox
+from tests.browser.chromium import launch, save_small
+
+SYMBOL = "BTCUSDT"
+WATCHED_S = 35
+"""Long enough to fill the charts of the rates."""
+
+
+async def top(client: RaftbookClient) -> str:
+    app = TopApp(Source(client), 1.0)
+    async with app.run_test(size=(110, 22)) as pilot:
+        await pilot.pause(WATCHED_S)
+        return app.export_screenshot(title="raftbook top")
+
+
+async def ladder(client: RaftbookClient) -> str:
+    async with client.local_book(SYMBOL) as book, client.feed("trades", SYMBOL) as trades:
+        view = LiveLadder(book, await node_names(client))
+        following = asyncio.create_task(view.follow_trades(trades))
+        for _ in range(WATCHED_S):
+            await asyncio.sleep(1)
+            frame = view.frame(time.monotonic())
+        following.cancel()
+    screen = Console(file=io.StringIO(), width=96, record=True, color_system="truecolor")
+    screen.print(live_ladder(frame, depth=10, width=screen.width, height=27))
+    return screen.export_svg(title=f"raftbook book {SYMBOL} --watch")
+
+
+async def take_pictures(url: str, folder: Path) -> None:
+    async with RaftbookClient(url) as client:
+        drawings = await asyncio.gather(top(client), ladder(client))
+    async with async_playwright() as playwright:
+        browser = await launch(playwright)
+        page = await browser.new_page(viewport={"width": 1300, "height": 900})
+        for name, drawing in zip(("terminal-top", "terminal-book"), drawings, strict=True):
+            await page.set_content(re.sub(r"@font-face \{.*?\}", "", drawing, flags=re.DOTALL))  # They are on the web.
+            save_small(await page.locator("svg").screenshot(), folder / f"{name}.png")
+        await browser.close()
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2:
+        sys.exit("usage: python -m tests.browser.terminal_screenshots FOLDER")
+    with Sandbox(nodes=3, still=False) as sandbox:
+        asyncio.run(take_pictures(sandbox.url, Path(sys.argv[1])))
