@@ -453,7 +453,8 @@ function showProblem(error) {
   if (error.key === credentials.key) openKeyDialog(keyProblem(error.code, error.key));
 }
 
-const openKeyDialog = startKeyDialog(credentials, () => {
+const KEY = { role: "trade", advice: "If this exchange requires a key, paste it here. The secret of a key that can trade never leaves your browser." };
+const openKeyDialog = startKeyDialog(credentials, KEY, () => {
   stream.reconnect();
   loadInstruments().catch(showProblem);
   if (instrument !== null) chart.show(instrument);

@@ -28,6 +28,7 @@ const VIEWS = [
   { name: "money", title: "Money", make: moneyView },
 ];
 const INTERVAL_MS = 2_000;
+const KEY = { role: "admin", advice: "If this exchange requires a key, paste an admin key here. Its secret never leaves your browser." };
 
 const nodes = new NodeList(location.origin);
 const credentials = new Credentials(sessionStorage);
@@ -97,7 +98,7 @@ function showConnection(phase, text, problem) {
   document.body.toggleAttribute("data-stale", problem !== null);
 }
 
-const openKeyDialog = startKeyDialog(credentials, () => {
+const openKeyDialog = startKeyDialog(credentials, KEY, () => {
   access = "unchecked";
   showView();
 });

@@ -1,6 +1,6 @@
 // The dialog to enter an API key, or to remove it.
 
-import { byId, setText } from "../basics/dom.js";
+import { byId, element, setText } from "../basics/dom.js";
 import { parseKey } from "../connection/signing.js";
 
 const ROLE_WORDS = {
@@ -9,15 +9,32 @@ const ROLE_WORDS = {
   admin: "administrator",
 };
 
-/** `changed()` is called after each change. Returns a function that opens the dialog and shows a reason. */
-export function startKeyDialog(credentials, changed) {
-  const dialog = byId("key-dialog");
-  const input = byId("key-text");
-  const error = byId("key-error");
+/**
+ * `role` is that of the usual key for this page, and `advice` says which key to enter. `changed()` is called after each change.
+ * Returns a function that opens the dialog and shows a reason.
+ */
+export function startKeyDialog(credentials, { role, advice }, changed) {
+  const input = element("input", { id: "key-text", type: "password", placeholder: `rb_${role}_…`, autocomplete: "off", spellcheck: "false", "aria-describedby": "key-error" });
+  const error = element("p", { class: "field-error", id: "key-error" });
+  const inUse = element("p", { class: "key-now", id: "key-now" });
+  const forget = element("button", { type: "button", class: "quiet", id: "key-forget" }, "Remove the key");
+  const cancel = element("button", { type: "button", class: "quiet" }, "Cancel");
+  const form = element(
+    "form",
+    { method: "dialog" },
+    element("h2", { id: "key-title" }, "API key"),
+    element("p", {}, `${advice} The page forgets the key when you close this tab.`),
+    element("label", { for: "key-text" }, "Key"),
+    input,
+    error,
+    inUse,
+    element("div", { class: "dialog-buttons" }, forget, element("span", { class: "grow" }), cancel, element("button", { type: "submit", class: "primary" }, "Use this key")),
+  );
+  const dialog = document.body.appendChild(element("dialog", { id: "key-dialog", "aria-labelledby": "key-title" }, form));
   const showKey = () => {
     const { key } = credentials;
-    setText(byId("key-now"), key === null ? "" : `In use: ${key.keyId} (${ROLE_WORDS[key.role]})${credentials.isRemembered ? ", remembered on this device" : ""}`);
-    byId("key-forget").hidden = key === null;
+    setText(inUse, key === null ? "" : `In use: ${key.keyId} (${ROLE_WORDS[key.role]})${credentials.isRemembered ? ", remembered on this device" : ""}`);
+    forget.hidden = key === null;
     byId("open-key").classList.toggle("active", key !== null);
   };
   const open = (reason = "") => {
@@ -27,7 +44,7 @@ export function startKeyDialog(credentials, changed) {
     showKey();
     dialog.showModal();
   };
-  byId("key-form").addEventListener("submit", (event) => {
+  form.addEventListener("submit", (event) => {
     const key = parseKey(input.value);
     if (key === null) {
       event.preventDefault();
@@ -39,14 +56,14 @@ export function startKeyDialog(credentials, changed) {
     showKey();
     changed();
   });
-  byId("key-forget").addEventListener("click", () => {
+  forget.addEventListener("click", () => {
     credentials.use(null);
     dialog.close();
     showKey();
     changed();
   });
   byId("open-key").addEventListener("click", () => open());
-  dialog.querySelector("[data-close]").addEventListener("click", () => dialog.close());
+  cancel.addEventListener("click", () => dialog.close());
   showKey();
   return open;
 }

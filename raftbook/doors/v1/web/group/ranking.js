@@ -12,6 +12,7 @@ import { takeLink } from "../frame/link.js";
 const INTERVAL_MS = 3_000;
 const ROWS_PER_TABLE = 15;
 const LEADING_RANKS = 3;
+const KEY = { role: "read", advice: "A read key is enough if the operator has turned the ranking on." };
 /** The end of an account that a roster has named. */
 const TAG = /(?=-[0-9a-f]{4}$)/;
 
@@ -20,7 +21,7 @@ takeLink(credentials);
 const api = new Api(new NodeList(location.origin), credentials);
 const asked = new URLSearchParams(location.search);
 const asset = asked.get("in") ?? asked.get("asset");
-const openKeyDialog = startKeyDialog(credentials, load);
+const openKeyDialog = startKeyDialog(credentials, KEY, load);
 /** The dialog opens once for each key that is refused. */
 let refusedKey;
 

@@ -6,13 +6,13 @@ const FEE_DECIMALS = 4;
 /** A fee of 100 percent. Fees are in ten-thousandths of a percent. */
 const WHOLE_FEE = 1_000_000n;
 
-/** What one account has, from the channel `balances`. Each message has all of it. */
-export class Balances {
-  /** Each as GET /v1/balances has it. */
+/** A list of one account, from the channel of that `name`. Each message has all of it. */
+class WholeList {
+  /** Each as GET /v1/`name` has it. */
   all = [];
   /** The log index of the last message; null before the first. */
   position = null;
-  /** Why the balances cannot be shown, or null. */
+  /** Why the list cannot be shown, or null. */
   problem = null;
 
   reset() {
@@ -20,11 +20,16 @@ export class Balances {
   }
 
   apply(message) {
-    this.all = message.balances;
+    this.all = message[this.name];
     this.position = message.sequence;
     this.problem = null;
     return true;
   }
+}
+
+/** What one account has. */
+export class Balances extends WholeList {
+  name = "balances";
 
   /** What is free of `asset`, {name, decimals}. */
   free(asset) {
@@ -42,25 +47,9 @@ export class Balances {
   }
 }
 
-/** What one account holds of contracts, from the channel `positions`. Each message has all of it. */
-export class Positions {
-  /** Each as GET /v1/positions has it. */
-  all = [];
-  /** The log index of the last message; null before the first. */
-  position = null;
-  /** Why the positions cannot be shown, or null. */
-  problem = null;
-
-  reset() {
-    this.position = null;
-  }
-
-  apply(message) {
-    this.all = message.positions;
-    this.position = message.sequence;
-    this.problem = null;
-    return true;
-  }
+/** What one account holds of contracts. */
+export class Positions extends WholeList {
+  name = "positions";
 
   of(symbol) {
     return this.all.find((each) => each.symbol === symbol);
