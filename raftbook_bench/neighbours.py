@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -10,9 +11,8 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-import httpx
-
 from raftbook.client.arguments import as_document
+from raftbook.trial.local_cluster import LocalCluster
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Command, Deposit, NewOrder, SetStatus
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce, TradingStatus
 from raftbook_bench.kit.load import WebSocket, client_frame, http_request
@@ -24,7 +24,7 @@ from raftbook_bench.kit.measurement import (
     milliseconds,
     resting_orders,
 )
-from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, three_nodes
+from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, one_node, three_nodes
 
 RESTING_ORDERS: Final = 40_000
 BATCH: Final = 10_000
@@ -34,6 +34,9 @@ ABREAST: Final = 8
 ORDERS: Final = "/v1/orders?account=large"
 SMALL: Final = {"symbol": "ACME", "account": "small", "side": "buy", "price": "100", "quantity": "1"}
 PAYOUT: Final = "the payout of a contract"
+LONE_PAYOUT: Final = f"{PAYOUT}, at a single node"
+_OK: Final = b"HTTP/1.1 200"
+_END_OF_HEAD: Final = b"\r\n\r\n"
 
 Large = tuple[str, str, Any]
 """Method (SUBSCRIBE over a WebSocket), path or channel, document."""
@@ -75,34 +78,39 @@ async def measure_neighbours(bench: Bench) -> list[Measurement]:
     measured = []
     async with three_nodes(bench.folder / "neighbours") as cluster:
         node, *_ = await nodes_of(cluster)
-        url = f"http://{node.address}"
-        origin = await fill(url, islice(resting_orders(["large"]), resting))
-        async with cluster.http_client(base_url=url, timeout=DEADLINE_S) as http:
-            for name, large in large_requests(resting, origin).items():
-                bench.announce(name)
-                how = (
-                    f"{resting:,} orders in one book. {large[0]} {large[1]}, {ABREAST} times at once if it only reads, "
-                    "while another client sends an order and a read again and again. Work: processor time of the node"
-                )
-                figures = await _measure(http, node, partial(_send_abreast, node.address, large))
-                measured.append(Measurement(name, how, figures))
-            bench.announce(PAYOUT)
-            holders = bench.resting_orders // 2 * 2
-            await fill(url, held_contract(holders))
+        origin = await fill(f"http://{node.address}", islice(resting_orders(["large"]), resting))
+        for name, large in large_requests(resting, origin).items():
+            bench.announce(name)
             how = (
-                f"A contract with {holders:,} holders is settled and paid, while another client sends an order for "
-                "another instrument and a read again and again. Work: processor time of the node"
+                f"{resting:,} orders in one book. {large[0]} {large[1]}, {ABREAST} times at once if it only reads, "
+                "while another client sends an order and a read again and again. Work: processor time of the node"
             )
-            measured.append(Measurement(PAYOUT, how, await _measure(http, node, partial(_pay_out, http, holders))))
+            measured.append(Measurement(name, how, await _measure(node, partial(_send_abreast, node.address, large))))
+        measured.append(await _measure_payout(bench, cluster, PAYOUT))
+    async with one_node(bench.folder / "payout") as cluster:
+        measured.append(await _measure_payout(bench, cluster, LONE_PAYOUT))
     return measured
 
 
-async def _pay_out(http: httpx.AsyncClient, holders: int) -> None:
+async def _measure_payout(bench: Bench, cluster: LocalCluster, name: str) -> Measurement:
+    """A payout keeps each history busy. So three nodes need more cores than two, or they wait for each other."""
+    bench.announce(name)
+    node, *_ = await nodes_of(cluster)
+    holders = bench.resting_orders // 2 * 2
+    await fill(f"http://{node.address}", held_contract(holders))
+    how = (
+        f"A contract with {holders:,} holders is settled and paid, while another client sends an order for "
+        "another instrument and a read again and again. Work: processor time of the node"
+    )
+    return Measurement(name, how, await _measure(node, partial(_pay_out, node.address, holders)))
+
+
+async def _pay_out(address: str, holders: int) -> None:
     """Returns when the last holder has its money."""
-    answer = await http.post("/v1/commands", json=[{"op": "settle", "symbol": "RAIN", "price": "0.5"}])
-    if answer.is_error or answer.json()[0]["status"] != "accepted":
-        raise BenchmarkFailedError(f"the settlement was answered with {answer.text}")
-    while not (await http.get(f"/v1/balances?account=h{holders - 1}")).raise_for_status().json():
+    answer = await _send(address, "POST", "/v1/instruments/RAIN/settle", {"price": "0.5"})
+    if json.loads(answer)["status"] != "accepted":
+        raise BenchmarkFailedError(f"the settlement was answered with {answer.decode()}")
+    while not json.loads(await _send(address, "GET", f"/v1/balances?account=h{holders - 1}", None)):
         await asyncio.sleep(0.02)
 
 
@@ -110,17 +118,25 @@ async def _send_abreast(address: str, large: Large) -> None:
     await asyncio.gather(*(_send(address, *large) for _ in range(ABREAST if large[0] in ("GET", "SUBSCRIBE") else 1)))
 
 
-async def _measure(http: httpx.AsyncClient, node: Node, large: Callable[[], Awaitable[None]]) -> dict[str, float]:
+async def _measure(node: Node, large: Callable[[], Awaitable[None]]) -> dict[str, float]:
     ended = asyncio.Event()
 
     async def repeat(method: str, path: str, document: object = None) -> list[tuple[float, float, bool]]:
-        """Time and node's processor time of each small request, and whether it was refused."""
+        """Time and node's processor time of each small request, and whether it was refused.
+
+        An HTTP library would take more processor time than the node, and that would count as waiting.
+        """
         found = []
+        reader, writer = await asyncio.open_connection(*node.address.split(":"))
         while not ended.is_set():
             began_at, node_cpu_s = time.perf_counter(), cpu_seconds(node.process_id)
-            answer = await http.request(method, path, json=document)
-            found.append((time.perf_counter() - began_at, cpu_seconds(node.process_id) - node_cpu_s, answer.is_error))
+            writer.write(http_request(method, path, document))
+            head = await reader.readuntil(_END_OF_HEAD)
+            await reader.readexactly(_body_size(head))
+            waited = time.perf_counter() - began_at, cpu_seconds(node.process_id) - node_cpu_s
+            found.append((*waited, not head.startswith(_OK)))
             await asyncio.sleep(0.002)
+        writer.close()
         return found
 
     async with asyncio.timeout(2 * DEADLINE_S), asyncio.TaskGroup() as tasks:
@@ -141,18 +157,23 @@ async def _measure(http: httpx.AsyncClient, node: Node, large: Callable[[], Awai
     }
 
 
-async def _send(address: str, method: str, path: str, document: Any) -> None:
-    """Returns when the answer is there. Parsing it would hold up the other client, which is in this process too."""
+async def _send(address: str, method: str, path: str, document: Any) -> bytes:
+    """Returns the answer as it is. Parsing it would hold up the other client, which is in this process too."""
     reader, writer = await asyncio.open_connection(*address.split(":"), limit=1 << 28)
     writer.write(WebSocket.greeting if method == "SUBSCRIBE" else http_request(method, path, document))
-    head = await reader.readuntil(b"\r\n\r\n")
+    head = await reader.readuntil(_END_OF_HEAD)
     if method == "SUBSCRIBE":
         writer.write(client_frame({"op": "subscribe", "channel": path, **document}))
         size = (await reader.readexactly(2))[1]
         size = size if size < 126 else int.from_bytes(await reader.readexactly(2 if size == 126 else 8), "big")
-    elif head.startswith(b"HTTP/1.1 200"):
-        size = int(re.findall(rb"content-length: (\d+)", head.lower())[0])
+    elif head.startswith(_OK):
+        size = _body_size(head)
     else:
         raise BenchmarkFailedError(f"{method} {path} was answered with {head.decode()}")
-    await reader.readexactly(size)
+    answer = await reader.readexactly(size)
     writer.close()
+    return answer
+
+
+def _body_size(head: bytes) -> int:
+    return int(re.findall(rb"content-length: (\d+)", head.lower())[0])

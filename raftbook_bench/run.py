@@ -30,7 +30,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "recovery": len(STEPS),
         "feed": len(feed_steps(bench)),
         "shards": TURNS * len(WAYS),
-        "neighbours": len(large_requests(0)) + 1,
+        "neighbours": len(large_requests(0)) + 2,
         "binance": STEP_COUNT,
         "fix": fix.TURNS * len(fix.LOADS),
         "client": 1,

@@ -82,6 +82,10 @@ def three_nodes(folder: Path, *symbols: str, **limits: int) -> AbstractAsyncCont
     return _running(LocalCluster(folder, name="bench", instruments=instruments, limits=LimitsConfig(**limits)))
 
 
+def one_node(folder: Path) -> AbstractAsyncContextManager[LocalCluster]:
+    return _running(LocalCluster(folder, name="bench", node_count=1))
+
+
 def spot_market(folder: Path, symbol: str, accounts: Sequence[str]) -> AbstractAsyncContextManager[LocalCluster]:
     """The same with orders that are backed by money, which `accounts` have. Binance's clients can trade there."""
     cluster = LocalCluster(

@@ -218,7 +218,7 @@ async def test_one_shard_and_two(bench, monkeypatch):
 
 async def test_every_large_request_has_a_neighbour(bench):
     measured = figures_of(await neighbours.measure_neighbours(bench))
-    assert list(measured) == [*neighbours.large_requests(0), neighbours.PAYOUT]
+    assert list(measured) == [*neighbours.large_requests(0), neighbours.PAYOUT, neighbours.LONE_PAYOUT]
     for figures in measured.values():
         assert figures["most_work_before_a_read_ms"] > 0
         assert figures["refused"] == 0
