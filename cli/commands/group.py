@@ -28,6 +28,8 @@ app = typer.Typer()
 
 _COMMANDS_AT_ONCE: Final = 200
 _AGAIN: Final = "run the same command again: it adds only what is missing"
+_FINAL_REASONS: Final = ("duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range")
+"""These refusals use up the reference of a deposit, and every import has the same reference."""
 _NEEDS_ADMIN: Final = "an import needs an admin key, which `raftbook account create NAME --role admin` creates"
 
 
@@ -120,7 +122,7 @@ def import_(
         _check_page_url(page_url)
     path = Path(cards) if cards else Path(file).with_name(f"{Path(file).stem}-cards.html")
 
-    async def run(client: RaftbookClient) -> tuple[Roster, dict[str, PersonalKey], str]:
+    async def run(client: RaftbookClient) -> tuple[Roster, dict[str, PersonalKey], str, int]:
         try:
             roster = await _read(client, data, deposits or [], sheet)
         except InvalidCommandError as error:
@@ -134,12 +136,11 @@ def import_(
         keys = await _keys(client, roster, access.api_key)
         if keys:
             _check_page_url(page_url or client.url)
-        if not dry_run:
-            await _send(client, roster, keys)
-        return roster, keys, page_url or client.url
+        repeated = 0 if dry_run else await _send(client, roster, keys)
+        return roster, keys, page_url or client.url, repeated
 
     with nullcontext() if dry_run else _private_file(path) as draft:
-        roster, keys, url = talk(access, run)
+        roster, keys, url, repeated = talk(access, run)
         foreign = {account: one.key_id for account, one in keys.items() if one.key is None}
         links = [
             (person, link_of(url, person.account, keys[person.account].key if keys else None))
@@ -160,7 +161,7 @@ def import_(
     result = {"people": rows, "new_keys": new_keys, "new_deposits": new_deposits, "cards": written, "dry_run": dry_run}
     print_result(result, output, lambda _: FittingTable(None, PEOPLE, rows))
     if wants_table(output):
-        _print_summary(result)
+        _print_summary(result, repeated)
     for account, key_id in foreign.items():
         tell(f"no card for {account}: another admin key made its key; import with that one, or revoke {key_id} first")
     if not keys:
@@ -169,10 +170,12 @@ def import_(
         tell(f"the links lead to {url}, which only this machine can reach; for phones, give --page-url")
 
 
-def _print_summary(result: Json) -> None:
+def _print_summary(result: Json, repeated: int) -> None:
     print(f"People: {len(result['people'])}. New keys: {result['new_keys']}. New deposits: {result['new_deposits']}.")
     if result["dry_run"]:
         print("Dry run: nothing has changed.")
+    elif repeated:
+        print(f"Deposits that another import, or a first try of this one, made meanwhile: {repeated}.")
     elif not (result["new_keys"] or result["new_deposits"]):
         print("Nothing has changed at the exchange.")
     if result["cards"]:
@@ -243,8 +246,8 @@ async def _keys(client: RaftbookClient, roster: Roster, api_key: str | None) -> 
     return keys_of((person.account for person in roster.people), parse_key(api_key), listed)
 
 
-async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, PersonalKey]) -> None:
-    """Marks a deposit as done if it is a duplicate. Another import may have made it since the history was read."""
+async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, PersonalKey]) -> int:
+    """Marks a deposit as done if it is a duplicate, and returns how many were."""
     from raftbook.group.keys import creation_of
 
     work: list[tuple[int, dict[str, object], RosterDeposit | None]] = []
@@ -263,10 +266,18 @@ async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, Personal
             raise OutcomeUnknownError(f"the import may be incomplete, since an answer was lost; {_AGAIN}") from error
         for (line, _, deposit), report in zip(part, reports, strict=True):
             if report["status"] == "rejected":
-                what, why = "key" if deposit is None else "deposit", report.get("detail", report.get("reason"))
-                remedy = "leave it out of the roster, use `raftbook deposit`" if what == "deposit" else "correct that"
-                raise RaftbookError(
-                    f"the import stopped: the {what} of line {line} was refused ({why}); {remedy}, and {_AGAIN}"
-                )
+                raise RaftbookError(_refusal_of_import(line, deposit, report))
             if deposit is not None:
                 deposit.is_done = any(event.get("duplicate") for event in report["events"])
+    return sum(deposit is not None and deposit.is_done for _, _, deposit in work)
+
+
+def _refusal_of_import(line: int, deposit: RosterDeposit | None, report: Json) -> str:
+    what, why = "key" if deposit is None else "deposit", report.get("detail", report.get("reason"))
+    remedy = f"correct that, and {_AGAIN}"
+    if deposit is not None and report.get("reason") in _FINAL_REASONS:
+        remedy = (
+            f"no import can make it any more; give this person 0 in a column {deposit.asset} of the roster, "
+            "import again, and then use `raftbook deposit`"
+        )
+    return f"the import stopped: the {what} of line {line} was refused ({why}); {remedy}"

@@ -96,7 +96,7 @@ READY_LAG_ENTRIES: Final = 64
 """A node this far behind what the leader had committed a moment ago still counts as caught up."""
 
 PAYOUT_PAUSE_S: Final = 0.01
-"""A leader waits so long after an entry before it logs one that only pays holders. So an order seldom waits for one."""
+"""The pause after an entry, before the leader logs one that only pays holders. It leaves room for orders."""
 
 _NS: Final = 1_000_000_000
 
@@ -521,7 +521,7 @@ class Member:
         return due_at
 
     def _wait_for_empty_entry_s(self, next_expiry: int) -> float:
-        """Holders are paid by this member's own clock, since log time can be far ahead of the agreed one."""
+        """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
         if not self.state.exchange.timetable.unpaid:
             return (next_expiry - self._agreed_clock_ns()) / _NS
         if self._pause_after != self.state.index:
@@ -596,7 +596,7 @@ class Member:
             next_expiry = self.state.exchange.next_expiry
             if next_expiry is not None and self.raft.in_flight == 0 and self._wait_for_empty_entry_s(next_expiry) <= 0:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
-                # has expired up to log time. So this entry settles it, and no second one is logged.
+                # has expired up to log time. So one entry is enough, but for payouts: one follows each pause.
                 self.raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     @property

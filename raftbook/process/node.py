@@ -190,7 +190,7 @@ async def _serve(
         origin=folder.origin,
     )
     log_assets(config.assets)
-    comparing = asyncio.create_task(_log_unused_tables(service), name="configuration")
+    comparing = asyncio.create_task(_log_differences(service), name="configuration")
     stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")
     await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
     comparing.cancel()
@@ -209,7 +209,7 @@ async def _serve(
     return EXIT_DONE
 
 
-async def _log_unused_tables(service: NodeService) -> None:
+async def _log_differences(service: NodeService) -> None:
     """A difference is no fault, since commands change the cluster and not the file."""
     while not (service.ready and service.state.exchange.watermarks):  # noqa: ASYNC110 (no event says so)
         await asyncio.sleep(UNTIL_INTERVAL_S)

@@ -80,8 +80,8 @@ def test_the_trades_of_an_auction_are_not_skipped_without_a_word(run):
 
     cross("RAIN")
     assert "would trade 2 at 0.50" in run("instrument status RAIN ended --yes", 1).stderr
-    warning = run("instrument status RAIN halted").stderr
-    assert warning.startswith("raftbook: warning: orders of RAIN would trade 2 at 0.50")
+    for stop in ("status RAIN closed", "halt RAIN"):
+        assert run(f"instrument {stop}").stderr.startswith("raftbook: warning: orders of RAIN would trade")
     refusal = run("instrument status RAIN ended", 1).stderr
     assert "best bid 0.50, best ask 0.50" in refusal
     reports = [documents(run(line))[0] for line in re.findall("`raftbook (.*?)`", refusal)]

@@ -95,7 +95,8 @@ def test_a_deposit_that_another_import_has_just_made_is_not_new(url, tmp_path, m
     submit_many = RaftbookClient.submit_many
 
     async def after_another_import(client, commands):
-        await submit_many(client, commands[-1:])
+        if commands[-1]["op"] == "deposit":
+            await submit_many(client, commands[-1:])
         return await submit_many(client, commands)
 
     def run(*arguments):
@@ -107,10 +108,14 @@ def test_a_deposit_that_another_import_has_just_made_is_not_new(url, tmp_path, m
     run("asset", "add", "USD", "--decimals", "2")
     monkeypatch.setattr(RaftbookClient, "submit_many", after_another_import)
     first, second = (run("account", "import", roster, "--deposit", "5USD", "-o", "table") for _ in range(2))
-    assert "New deposits: 1.\nPrint" in first
+    assert "New deposits: 1.\nDeposits that another import" in first
+    roster.write_text("name,account\nLate,late\n", encoding="utf-8")
+    run("account", "import", roster)
+    assert "Nothing has changed" not in run("account", "import", roster, "--deposit", "5USD", "-o", "table")
     assert "New deposits: 0.\nNothing has changed" in second
     assert run("ranking", "--in", "USD", "-o", "csv").splitlines() == [
         "rank,account,value,profit,asset,without",
         "1,anna,5.00,0.00,USD,",
+        "1,late,5.00,0.00,USD,",
         "1,'mar1,5.00,0.00,USD,",
     ]

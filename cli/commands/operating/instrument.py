@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -19,7 +20,7 @@ from cli.display.errors import ExitCode, WrongUsageError, option_of, tell
 from cli.display.output import print_result
 from cli.display.tables import FittingTable, Json
 from cli.display.venue import ATTENTION, moment, needs_of, payout_words, skipped_trades, timetable_view
-from raftbook.errors import ConfigError, ProblemError
+from raftbook.errors import ConfigError, ProblemError, RaftbookError
 from raftbook.vocabulary.commands import AddInstrument, ClearBook, SetFees, SetLimits, SetStatus, Settle, Uncross
 from raftbook.vocabulary.types import Reason, TradingStatus
 
@@ -128,33 +129,49 @@ def status(
         "trading; auction: orders collect until the uncross; halted: only cancels; closed: no orders; "
         "ended: all orders are canceled, and it never trades again.",
     ),
-    skip_auction: bool = options.flag("--skip-auction", "Go on, although orders of an auction would not trade."),
+    skip_auction: bool = options.flag("--skip-auction", "Do not check for orders that an uncross would trade."),
     yes: Yes = False,
     access: Access,
     output: options.Output = None,
 ) -> None:
     """Changes the trading status of an instrument. Changing it from auction to trading ends the auction."""
     ends = new_status == TradingStatus.ENDED.label
-    if new_status not in _OPEN and not skip_auction and (skipped := _skipped_trades(symbol, access, is_latest=ends)):
-        start = "raftbook instrument"
-        uncross = f"`{start} status {symbol} auction` and `{start} uncross {symbol} --then closed`"
-        if ends:
-            tell(f"{skipped}, so nothing was changed; first run {uncross}, or cancel its orders with --skip-auction")
-            raise typer.Exit(ExitCode.FAILED)
-        tell(f"warning: {skipped}, but the status {new_status} skips that; to let them trade, run {uncross}")
     if ends and not yes and _is_at_terminal():
         _confirm(symbol, f"This cancels all orders of {symbol}, and it never trades again.")
+    if ends and not skip_auction:
+        _refuse_to_end_auction(symbol, access)
     submit_and_report(SetStatus, {"symbol": symbol, "status": new_status}, access=access, output=output)
+    if not ends and new_status not in _OPEN and not skip_auction:
+        _warn_of_skipped_trades([symbol], access)
 
 
-def _skipped_trades(symbol: str, access: Access, *, is_latest: bool) -> str | None:
-    fresh = options.Read("linearizable" if is_latest else None)._asdict()
+def _refuse_to_end_auction(symbol: str, access: Access) -> None:
     try:
-        return skipped_trades(talk(access, lambda client: client.book(symbol, depth=1, **fresh)))
+        book = talk(access, lambda client: client.book(symbol, depth=1, consistency="linearizable"))
     except ProblemError as problem:
-        if is_latest and problem.code != Reason.UNKNOWN_SYMBOL.value:
-            raise
-        return None  # The command gets a refusal of its own, if any.
+        if problem.code == Reason.UNKNOWN_SYMBOL.value:
+            return  # The command gets a refusal of its own.
+        raise
+    if skipped := skipped_trades(book):
+        remedy = f"first run {_how_to_uncross(symbol)}, or cancel its orders with --skip-auction"
+        tell(f"{skipped}, so nothing was changed; {remedy}")
+        raise typer.Exit(ExitCode.FAILED)
+
+
+def _warn_of_skipped_trades(symbols: Sequence[str], access: Access) -> None:
+    """Call it after the command, so that a read that fails or hangs cannot keep a halt back."""
+
+    async def warn(client: RaftbookClient) -> None:
+        for symbol in symbols:
+            if skipped := skipped_trades(await client.book(symbol, depth=1)):
+                tell(f"warning: {skipped}, and have not; to let them trade, run {_how_to_uncross(symbol)}")
+
+    with suppress(RaftbookError):
+        talk(access, warn)
+
+
+def _how_to_uncross(symbol: str) -> str:
+    return f"`raftbook instrument status {symbol} auction` and `raftbook instrument uncross {symbol} --then closed`"
 
 
 submits(
@@ -178,6 +195,7 @@ def halt(
     """Halts instruments until you resume them. Their orders stay, and can be canceled."""
     named = _named(symbols, everything, access, _can_trade)
     submit_each([{"op": "set_status", "symbol": symbol, "status": "halted"} for symbol in named], access, output)
+    _warn_of_skipped_trades(named, access)
 
 
 def _can_trade(instrument: Json) -> bool:

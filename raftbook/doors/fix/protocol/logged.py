@@ -131,10 +131,10 @@ class LoggedSession:
         if exchange.feature_level < SESSIONS_LEVEL:
             self._refuse(f"sessions need feature level {SESSIONS_LEVEL}; raise it with `raftbook cluster upgrade`")
         elif kept is None and not exchange.sessions.has_room_for(logon.account, self._name[2]):
-            limits = (
-                f"{MOST_SESSIONS} sessions, and an account {MOST_SESSIONS_OF_ACCOUNT}, at most half of them drop copies"
+            self._refuse(
+                f"the cluster may have {MOST_SESSIONS} sessions, and an account {MOST_SESSIONS_OF_ACCOUNT}. "
+                "Half of them may be drop copies. Use the SenderCompID of a session that exists"
             )
-            self._refuse(f"the cluster may have {limits}; use the SenderCompID of one that exists")
         elif kept is not None and kept.awaits_reset and logon.number != 1:
             # Otherwise the client would ignore the waiting reports for their low numbers, and resend old requests.
             self._refuse("an administrator has reset this session; log on with MsgSeqNum 1", logout_number=1)

@@ -125,7 +125,7 @@ export function clearBook(venue, { symbol }) {
   });
 }
 
-/** The status `ended` uncrosses nothing. So the operator chooses if orders have gathered, or still can. */
+/** Ending does not uncross. So this asks first if the book is crossed or in auction. */
 export async function end(venue, listing) {
   const { symbol, floor_price: floor } = listing;
   const book = await venue.read(`/v1/book/${symbol}?depth=1`);

@@ -24,7 +24,7 @@ export function moneyView(venue) {
     key: ({ asset }) => asset,
     empty: "No assets. Orders need no money.",
   });
-  const note = element("p", { class: "note" }, "Balances and collateral add up to the deposits less the withdrawals. The fees earned come from the history of this node, and are unknown if it lacks a part.");
+  const note = element("p", { class: "note" }, "Balances and collateral add up to the deposits less the withdrawals. The fees earned come from the history of this node, and are unknown if it lacks a part or has one in an earlier format.");
   const tools = [
     button("Export totals", async () => saveCsv("money.csv", TOTALS, await venue.read("/v1/money"))),
     button("Export balances", async () => saveCsv("balances.csv", BALANCES, await venue.read("/v1/balances"))),

@@ -101,7 +101,7 @@ function workFor({ line, account, key, deposits }) {
   return key?.state === "new" ? [{ line, command: key.command }, ...missing] : missing;
 }
 
-/** Marks a deposit as done before if another import has made it since the roster was read. */
+/** Marks a deposit as done if another import made it first. */
 async function send(venue, work) {
   const reports = await venue.submit(work.map(({ command }) => command));
   reports.forEach(({ status, events }, index) => {
