@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from raftbook.intake import IntakeLimits
+from raftbook.member.gossip import REPEAT_AFTER_S, SPREAD_AFTER_S
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.simulation.clients import SimulatedClient, hand_in
@@ -205,7 +206,9 @@ def _recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple
         is_idle = cluster.is_healthy and all(client.is_idle for client in clients)
         return is_idle and not any(node.member.storage_full or node.has_work_left for node in cluster.members)
 
-    cluster.wait(is_at_rest, timeout_s=CONVERGENCE_S)
+    # Some lives give a leader less room than its peers hold, which no configuration can. It takes the rest in rounds.
+    rounds = sum(len(node.member.intake) for node in cluster.running) // cluster.settings.intake.peer_max_items
+    cluster.wait(is_at_rest, timeout_s=CONVERGENCE_S + rounds * (SPREAD_AFTER_S + REPEAT_AFTER_S))
     converged_at = cluster.scheduler.now
     for node in cluster.members:
         # What is entered at this node is executed on all nodes soon.

@@ -16,7 +16,7 @@ import pytest
 from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.clients import FIRST_SEED_WITH_LISTS
 from raftbook.simulation.fix_clients import FIRST_SEED_WITH_FIX
-from raftbook.simulation.life import live
+from raftbook.simulation.life import CONVERGENCE_S, live
 from tests.support.effort import tries
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
@@ -42,6 +42,10 @@ def test_it_holds_for_fix_sessions_schedules_and_contracts_too():
     events = sum((outcome.events for outcome in outcomes), Counter())
     for name in ("session_changed", "order_canceled: disconnected", "step: phase", "position_settled"):
         assert events[name] > 0, f"{name}: {events}"
+
+
+def test_a_leader_with_little_room_takes_a_flood_in_rounds():
+    assert live(3261, steps=50).convergence_s > CONVERGENCE_S
 
 
 def test_it_holds_for_lists_and_trailing_stops_too():
