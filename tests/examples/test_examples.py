@@ -9,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
@@ -77,7 +78,8 @@ def test_the_program_of_each_client_buys_in_the_sandbox(tmp_path):
     programs = [shlex.join([str(one.python), str(example)]) for example, one in clients.items() if not one.needs_tls]
     start = "mkfifo opened; raftbook sandbox --symbols BTCUSDT > opened & read -r line < opened"
     output = run("; ".join([start, *programs]), tmp_path)
-    assert len(re.findall(r"bought 0\.0010* at \d{5}", output)) == len(programs), output
+    bought = map(Decimal, re.findall(r"bought ([\d.]+) at \d{5}", output))  # One program prints each of its fills.
+    assert sum(bought) == len(programs) * Decimal("0.001"), output
 
 
 def test_the_notebook_trades_and_draws(tmp_path):

@@ -10,6 +10,7 @@ import asyncio
 import json
 import os
 import re
+import signal
 import socket
 import ssl
 import time
@@ -143,6 +144,20 @@ def jspurefix(cluster: SystemCluster, node_id: str, logon: Mapping[str, str]):
     command = ("node", HERE / "jspurefix_driver.js", json.dumps(description))
     variables = {"NODE_PATH": str(NODE_MODULES.path), "NODE_EXTRA_CA_CERTS": cluster.config.security.ca_file}
     return _running(cluster.folder, *command, **variables)
+
+
+async def freeze_jspurefix(cluster: SystemCluster, program: Program) -> None:
+    """It stores its numbers after it has sent a message, and empties their file first. It must not stop in between."""
+    next_number = 1 + sum(line.startswith("sent|") for line in program.lines)
+    async with asyncio.timeout(DEADLINE_S):
+        while True:
+            program.process.send_signal(signal.SIGSTOP)
+            await asyncio.sleep(POLL_S)
+            (numbers,) = (cluster.folder / "jspurefix").glob("*.seqnums")
+            if numbers.read_text().split()[:1] == [str(next_number)]:
+                return
+            program.process.send_signal(signal.SIGCONT)
+            await asyncio.sleep(POLL_S)
 
 
 class HandWritten(Engine):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 
 import pytest
 from msgspec.structs import replace
@@ -14,7 +13,7 @@ from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of
 from tests.support.certificates import make_certificates
 from tests.support.fix_text import has
-from tests.system.fix_engines.engines import hand_written, jspurefix, order, serve_fix, trade
+from tests.system.fix_engines.engines import freeze_jspurefix, hand_written, jspurefix, order, serve_fix, trade
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import SystemCluster
 
@@ -58,7 +57,7 @@ async def test_jspurefix_trades_and_continues_at_another_node(cluster):
             await trade(first)
             await first.ask(order("resting", 1, 3), "150=0|11=resting")
             await first.catch_up()
-            first.process.send_signal(signal.SIGSTOP)  # It never reads the first fill.
+            await freeze_jspurefix(cluster, first)  # It never reads the first fill.
             await bob.ask(order("first", 2, 1), "150=F")
             await cluster.wait_for_rest()
             cluster.kill("n1")
