@@ -273,7 +273,8 @@ async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, Personal
 
 
 def _refusal_of_import(line: int, deposit: RosterDeposit | None, report: Json) -> str:
-    what, why = "key" if deposit is None else "deposit", report.get("detail", report.get("reason"))
+    what = "key" if deposit is None else "deposit"
+    why = report.get("detail", report.get("reason"))
     remedy = f"correct that, and {_AGAIN}"
     if deposit is not None and report.get("reason") in _FINAL_REASONS:
         remedy = (
