@@ -88,7 +88,7 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """Each voter more is one more disk and link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 4
+NEWEST_LEVEL: Final = 5
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
 
 TRANSFER_LIMIT_LEVEL: Final = 4
@@ -117,6 +117,9 @@ DROP_COPY_SUFFIX: Final = "-DC"
 
 VENUE_LEVEL: Final = 4
 """From this feature level on, the exchange has schedules and contracts."""
+
+TAPE_LEVEL: Final = 5
+"""From this feature level on, the exchange writes the tape: the public part of each entry."""
 
 PAYOUTS_PER_ENTRY: Final = 1_000
 """An entry pays at most so many holders of settled contracts, so that other instruments trade on meanwhile."""
