@@ -22,6 +22,9 @@
     ├── InvalidCommandError     JSON that is no command; the message names the field and what is expected
     │   └── WrongSymbolError    a cancel or replace of an order that has another symbol than it says
     ├── InvalidKeyError         text that is no API key; the message never shows a secret
+    ├── InvalidNoteError        a receipt, checkpoint or list of voters that is malformed, changed or not signed enough
+    │   ├── WrongClusterError   it belongs to another cluster than the trusted list of voters
+    │   └── VotersChangedError  a list of voters that a majority of the trusted list has not signed
     ├── NotReadyError           the node has not applied the log far enough in the time given
     ├── NoQuorumError           no majority answers, so nothing can be ordered now
     ├── NotHeldError            the node no longer holds (or never held) what was asked for
@@ -169,6 +172,24 @@ class InvalidKeyError(RaftbookError):
     """Text that is no API key."""
 
     code = "invalid_key"
+
+
+class InvalidNoteError(RaftbookError):
+    """A receipt, a checkpoint or a list of voters is malformed, was changed, or lacks a majority's signatures."""
+
+    code = "note_invalid"
+
+
+class WrongClusterError(InvalidNoteError):
+    """A signed text belongs to another cluster than the trusted list of voters."""
+
+    code = "wrong_cluster"
+
+
+class VotersChangedError(InvalidNoteError):
+    """The venue has another list of voters, and a majority of the trusted list has not signed it."""
+
+    code = "voters_changed"
 
 
 class NotHeldError(RaftbookError):

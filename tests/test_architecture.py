@@ -40,6 +40,8 @@ PURE = {
     "raftbook.feed": ("msgspec",),
     "raftbook.doors.fix.protocol": ("librt", "mypy_extensions"),
     "raftbook.security.signing": ("cryptography",),
+    "raftbook.notary.notes": ("cryptography",),
+    "raftbook.notary.voters": (),
     "raftbook.sharding.shard_map": ("msgspec",),
 }
 """The code without I/O, and the libraries that it may import. All other code is free, but for what is banned below."""
