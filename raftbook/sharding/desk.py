@@ -15,12 +15,14 @@ from functools import partial
 from typing import Any, Literal, cast
 
 from raftbook.client import Feed, Session
+from raftbook.client.submitting import LIFETIME_S, with_not_after
+from raftbook.client.transport.authentication import steady_ns
 from raftbook.config.cluster import LimitsConfig
 from raftbook.desk.caller import Caller, Rules
 from raftbook.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.request import SUBMISSION_WAIT_S, Request, refused
-from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel
 from raftbook.json_format import command_to_json, fields_from_json
 from raftbook.json_format.commands import json_from_fields
@@ -40,6 +42,16 @@ class ShardDesk(Desk):
         return _ShardVisit(self, Caller(Rules(), caller.address), client)
 
 
+def _check_wait(came_ns: int) -> None:
+    """Raises a 503 problem if a command has waited too long to be sent. So a silent shard cannot hold up a queue."""
+    if steady_ns() - came_ns > LIFETIME_S * 1e9:
+        detail = (
+            f"the command could not be sent within {LIFETIME_S:g} s, because a shard did not answer; nothing was "
+            "taken; send it again"
+        )
+        raise ProblemError(503, "shard_unreachable", detail, retry_after_s=1.0)
+
+
 class _ShardVisit(Visit):
     TAKES_COMMANDS = False
 
@@ -50,8 +62,8 @@ class _ShardVisit(Visit):
         self._open = AsyncExitStack()
         self._tasks: set[asyncio.Task[None]] = set()
         """Those that send commands, and close feeds."""
-        self._unsent: deque[tuple[Request, float]] = deque()
-        """Each with the time of the loop at which it came."""
+        self._unsent: deque[tuple[Request, int]] = deque()
+        """Each with the `steady_ns` of its arrival."""
         self._outstanding = 0
         self._answered: list[Request] = []
         self._new_orders: dict[OrderName, str] = {}
@@ -84,31 +96,31 @@ class _ShardVisit(Visit):
     def _enter(self, requests: Sequence[Request]) -> None:
         if not self._unsent:
             self._keep(asyncio.create_task(self._send_all()))
-        now = asyncio.get_running_loop().time()
-        self._unsent += [(request, now) for request in requests]
+        came_ns = steady_ns()
+        self._unsent += [(request, came_ns) for request in requests]
         self._outstanding += len(requests)
 
     async def _send_all(self) -> None:
         """One after the other: a command may have to wait until its order is found, or its shard is connected."""
         while self._unsent:
-            request, came_at = self._unsent[0]
+            request, came_ns = self._unsent[0]
             try:
-                await self._send(request, came_at)
+                await self._send(request, came_ns)
             except Exception as error:  # noqa: BLE001 (it is the answer)
                 self._answer_soon(*refused([request], error))
             self._unsent.popleft()
 
-    async def _send(self, request: Request, came_at: float) -> None:
-        # A command is valid from when it is sent on. Without this check, an old order could trade much later.
-        if asyncio.get_running_loop().time() - came_at > SUBMISSION_WAIT_S:
-            raise BusyError(
-                f"the command waited more than {SUBMISSION_WAIT_S:g} s for earlier ones of this connection, whose "
-                "shard does not answer; nothing was taken"
-            )
+    async def _send(self, request: Request, came_ns: int) -> None:
+        _check_wait(came_ns)
         routed = await self._shards.placed(request.command, self._new_orders)
+        log_times = [await self._shards.upstreams[shard].log_time_at(came_ns) for shard in routed.shards]
         sessions = [await self._session(shard) for shard in routed.shards]
+        _check_wait(came_ns)
         # A client that asks for "pending" gets its answer as soon as there is one, at the latest when others do.
-        answers = [session.send(routed.document, wait_s=request.wait_s or SUBMISSION_WAIT_S) for session in sessions]
+        answers = [
+            session.send(with_not_after(routed.document, log_time), wait_s=request.wait_s or SUBMISSION_WAIT_S)
+            for session, log_time in zip(sessions, log_times, strict=True)
+        ]
         self._new_orders |= dict.fromkeys(routed.new_orders, routed.shards[0])
         answer = answers[0] if len(answers) == 1 else asyncio.gather(*answers, return_exceptions=True)
         answer.add_done_callback(partial(self._tell, request, routed))

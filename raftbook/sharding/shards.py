@@ -2,6 +2,9 @@
 
 The gateway is a client of each shard's cluster. The client fails over to other nodes and repeats what was on its way,
 so a failover only delays answers.
+
+A command's time limit counts from its arrival at the gateway, whatever delays it afterwards. The gateway notes the
+arrival with `steady_ns`, and turns it into a `not_after` in the shard's log time. Its own wall clock plays no part.
 """
 
 from __future__ import annotations
@@ -14,7 +17,9 @@ import httpx
 
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
+from raftbook.client.submitting import with_not_after
 from raftbook.client.transport.answers import Answer as ShardAnswer
+from raftbook.client.transport.authentication import steady_ns
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.problems import problem_of
@@ -22,6 +27,8 @@ from raftbook.sharding.shard_map import Element, OrderName, Outcome, Routed, Sha
 
 TIMEOUT_S: Final = 5.0
 """How long to wait for an answer, besides what the request says, and how long to ask a busy shard again."""
+LOG_TIME_KEPT_NS: Final = 60_000_000_000
+"""How long the gateway counts a shard's log time by itself before it asks again, since clocks drift apart."""
 
 
 class Upstream:
@@ -35,6 +42,7 @@ class Upstream:
             shard.nodes, api_key=api_key, timeout_s=TIMEOUT_S, ca_file=shard.ca_file, transport=transport
         )
         self._told_index = 0
+        self._asked_time_ns: int | None = None
 
     async def aclose(self) -> None:
         await self.client.aclose()
@@ -45,7 +53,23 @@ class Upstream:
         if isinstance(log_index, int):
             self._told_index = max(self._told_index, log_index)
 
-    async def submit(self, documents: Sequence[Mapping[str, object]], wait_s: float) -> Outcome:
+    async def log_time_at(self, came_ns: int) -> int:
+        """The shard's log time when `steady_ns` was `came_ns`, or an earlier time. Raises ProblemError."""
+        if self._asked_time_ns is None or came_ns - self._asked_time_ns > LOG_TIME_KEPT_NS:
+            try:
+                await self.client.cluster()  # Each answer has the log time in a header.
+            except RaftbookError as error:
+                raise problem_from(self.name, error) from error
+            self._asked_time_ns = steady_ns()
+        return self.client.log_time_now - (steady_ns() - came_ns)
+
+    async def submit(self, documents: Sequence[Mapping[str, object]], wait_s: float, came_ns: int) -> Outcome:
+        """Sends commands that arrived at `came_ns`, and returns their reports or the error."""
+        try:
+            log_time = await self.log_time_at(came_ns)
+        except ProblemError as problem:
+            return problem
+        documents = [with_not_after(document, log_time) for document in documents]
         try:
             if wait_s == 0:
                 return await self.client.submit_once(documents)
@@ -92,6 +116,7 @@ class Shards:
 
     async def submit(self, commands: Sequence[Mapping[str, object] | InvalidCommandError], wait_s: float) -> list[Json]:
         """The reports of `commands`, in order. A command that belongs to no shard has a report that says so."""
+        came_ns = steady_ns()
         elements: list[Element] = []
         new_orders: dict[OrderName, str] = {}
         for fields in commands:
@@ -103,7 +128,13 @@ class Shards:
                 elements.append(element)
             except (InvalidCommandError, ProblemError) as error:
                 elements.append(error)
-        return await self.reports(elements, wait_s)
+        return await self._reports(elements, wait_s, came_ns)
+
+    async def submit_one(self, fields: Mapping[str, object], wait_s: float) -> Json:
+        """The report of one command. Raises InvalidCommandError or ProblemError if it belongs to no shard."""
+        came_ns = steady_ns()
+        (report,) = await self._reports([await self.placed(self.map.route(fields), {})], wait_s, came_ns)
+        return report
 
     async def placed(self, routed: Routed, new_orders: Mapping[OrderName, str]) -> Routed:
         """The command with its shards. `new_orders` are still on their way, so no shard can be asked for them."""
@@ -125,10 +156,10 @@ class Shards:
             raise ProblemError(404, "unknown_order", detail, members={"near": []})
         return next(iter(having))
 
-    async def reports(self, elements: Sequence[Element], wait_s: float) -> list[Json]:
+    async def _reports(self, elements: Sequence[Element], wait_s: float, came_ns: int) -> list[Json]:
         """Raises the errors of `join`, with a problem for an unknown outcome."""
         documents = split(elements)
-        submitting = (self.upstreams[shard].submit(given, wait_s) for shard, given in documents.items())
+        submitting = (self.upstreams[shard].submit(given, wait_s, came_ns) for shard, given in documents.items())
         outcomes = await asyncio.gather(*submitting)
         try:
             return join(elements, dict(zip(documents, outcomes, strict=True)))

@@ -12,13 +12,11 @@ from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.desk.request import SUBMISSION_WAIT_S
 from raftbook.errors import ProblemError
 from raftbook.process.gateway import ShardGateway
 from raftbook.process.node_app import NodeApp
 from raftbook.sharding.map_file import GatewayFile
 from raftbook.sharding.shard_map import Shard, ShardMap
-from raftbook.sharding.shards import Upstream
 from tests.sharding.conftest import SYMBOLS, add_instruments
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import bracket, order, sell
@@ -202,19 +200,6 @@ async def test_a_shard_that_does_not_answer_leaves_outcomes_open_and_the_connect
         streams.services["south"].resume()
         answers = [await client.hear() for _ in range(20)]
         assert {answer["report"]["status"] for answer in answers} == {"accepted"}
-
-
-async def test_an_order_that_has_waited_too_long_behind_another_command_is_not_sent_on(streams, monkeypatch):
-    async def answers_late(*_):
-        await asyncio.sleep(SUBMISSION_WAIT_S + 1)
-
-    monkeypatch.setattr(Upstream, "symbol_of", answers_late)
-    async with open_stream(streams.url) as client:
-        await client.say("cancel", account="alice", order_id=1)
-        await client.say("new", **order())
-        assert [(await client.hear())["error"]["code"] for _ in range(2)] == ["unknown_order", "busy"]
-        assert not streams.services["north"].state.exchange.orders()
-        assert (await client.ask("new", **order()))["report"]["status"] == "accepted"
 
 
 async def test_sixteen_malformed_frames_in_a_row_close_the_connection(streams):

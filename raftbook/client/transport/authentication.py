@@ -109,6 +109,11 @@ _STEADY: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Unlike the monotonic clock of Linux, this clock continues while the machine sleeps."""
 
 
+def steady_ns() -> int:
+    """The time of a clock that nobody adjusts. Only differences between its readings have a meaning."""
+    return time.clock_gettime_ns(_STEADY)
+
+
 class ClusterClock:
     """The cluster's time ("log time") on a machine whose own clock may be wrong.
 
@@ -130,20 +135,20 @@ class ClusterClock:
 
     def now_ns(self) -> int:
         """The current log time, or slightly less."""
-        return time.time_ns() if self._ahead_ns is None else time.clock_gettime_ns(_STEADY) + self._ahead_ns
+        return time.time_ns() if self._ahead_ns is None else steady_ns() + self._ahead_ns
 
     def heard(self, headers: Mapping[str, str]) -> None:
         told = headers.get(LOG_TIME_HEADER, "")
         if told.isascii() and told.isdigit() and len(told) <= _MOST_DIGITS:
-            self._ahead_ns = int(told) - time.clock_gettime_ns(_STEADY)
+            self._ahead_ns = int(told) - steady_ns()
 
     def executed(self, sent_at_ns: int, log_time_ns: int) -> None:
         """A command was sent at `sent_at_ns` by this clock, and executed at `log_time_ns`, which was later."""
         if self._ahead_ns is not None and sent_at_ns > log_time_ns:
-            self._ahead_ns = min(self._ahead_ns, log_time_ns - time.clock_gettime_ns(_STEADY))
+            self._ahead_ns = min(self._ahead_ns, log_time_ns - steady_ns())
         self.has_passed(log_time_ns)
 
     def has_passed(self, log_time_ns: int) -> None:
         """Moves the time forward to that of a log entry."""
         if log_time_ns > self.now_ns():
-            self._ahead_ns = log_time_ns - time.clock_gettime_ns(_STEADY)
+            self._ahead_ns = log_time_ns - steady_ns()

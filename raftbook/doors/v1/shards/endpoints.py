@@ -98,8 +98,7 @@ class ShardHandlers:
         fields = await read_fields(request, query, self._limits)
         if value_of_field(fields.get("op", op)) != op:
             malformed("op", f"must be {op} here; correct it or leave it out")
-        element = await self._shards.placed(self._map.route({**fields, "op": op}), {})
-        (report,) = await self._shards.reports([element], wait_s)
+        report = await self._shards.submit_one({**fields, "op": op}, wait_s)
         if report["status"] == "rejected" and report["origin"] is None and "shards" not in report:
             raise _refusal(report)
         log_index = report["log_index"]
