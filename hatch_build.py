@@ -29,6 +29,8 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 COMPILED: Final = (
     "raftbook/vocabulary",
     "raftbook/engine",
+    "raftbook/tape/blocks.py",
+    "raftbook/tape/mirror.py",
     "raftbook/state_machine.py",
     "raftbook/intake.py",
     "raftbook/market_data/minutes.py",

@@ -15,6 +15,9 @@
     ├── LevelUnknownError       the exchange has a feature level that this release does not know
     ├── SnapshotError           a snapshot that is truncated, altered, or of another version
     ├── SequenceGapError        market data that does not continue what is there; start again from a snapshot
+    ├── TapeError               a mirror cannot follow the tape
+    │   ├── TapeBreachError     no exchange with the mirror's books can have written it
+    │   └── UnreadableTapeError it is damaged, or of a later release
     ├── ProtocolError           a peer sent what the protocol does not allow; its connection is closed
     ├── BusyError               a bounded queue is full; nothing was taken, try again later
     ├── NotEnabledError         a command needs a feature level that the cluster does not have
@@ -124,6 +127,18 @@ class SequenceGapError(RaftbookError):
     """What came is not what follows what is there: events or updates are missing, or are of another book."""
 
     code = "sequence_gap"
+
+
+class TapeError(RaftbookError):
+    """A mirror cannot follow the tape. Its books are of no use afterwards."""
+
+
+class TapeBreachError(TapeError):
+    code = "tape_breach"
+
+
+class UnreadableTapeError(TapeError):
+    code = "tape_unreadable"
 
 
 class ProtocolError(RaftbookError):

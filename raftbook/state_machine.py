@@ -1,10 +1,11 @@
 """The state machine: raw entries of the ordered log in, their results out.
 
-It wraps the exchange with what makes replicas comparable: the codec, the digest chain and the snapshot. The same code
-runs in a node, in the simulator and in the offline tools. Pure: no clock, randomness or I/O.
+It wraps the exchange with what makes replicas comparable: the codec, the digest chain, the blocks of the tape and the
+snapshot. The same code runs in a node, in the simulator and in the offline tools. Pure: no clock, randomness or I/O.
 
     chain(0)  = 32 zero bytes
-    chain(i)  = BLAKE2b-256(chain before || index as 8 bytes, big-endian || encoded events of entry i)
+    chain(i)  = BLAKE2b-256(chain before || index as 8 bytes, big-endian || encoded events of entry i
+                            || the hash of the block that entry i seals, if it seals one)
 
 So two nodes with the same chain digest have had the same events at the same indexes from the beginning, even if they
 started from snapshots. An entry that cannot be decoded executes nothing and does not change log time. It extends the
@@ -22,6 +23,7 @@ from librt.strings import BytesWriter, write_i64_be
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.errors import SnapshotError
+from raftbook.tape.blocks import Blocks
 from raftbook.vocabulary import decode_snapshot, encode_snapshot
 from raftbook.vocabulary.event_bytes import EVENTS_VERSION, decode_plain, decode_trade, encode_event, write_array_head
 from raftbook.vocabulary.events import Trade
@@ -42,14 +44,15 @@ _GENESIS: Final = bytes(_DIGEST_BYTES)
 _VERSION: Final = 2
 _VERSION_WITH_VOTERS: Final = 3
 _VERSION_WITH_ID: Final = 4
-_FIELD_COUNTS: Final = {_VERSION: 5, _VERSION_WITH_VOTERS: 6, _VERSION_WITH_ID: 7}
+_VERSION_WITH_BLOCKS: Final = 5
+_FIELD_COUNTS: Final = {_VERSION: 5, _VERSION_WITH_VOTERS: 6, _VERSION_WITH_ID: 7, _VERSION_WITH_BLOCKS: 8}
 
 
 class StateMachine:
     """`index` is the last index that was applied or passed over, `chain_digest` the digest chain at it (32 bytes).
 
     `voters` is the newest list of voters up to there, and `cluster_id` the newest id; None if the log had none. They
-    change nothing here, but belong to snapshots, since the log may begin after them.
+    change nothing here, but belong to snapshots, since the log may begin after them. `blocks` are those of the tape.
     """
 
     __slots__ = (
@@ -57,6 +60,7 @@ class StateMachine:
         "_digests",
         "_first_index",
         "_out",
+        "blocks",
         "chain_digest",
         "cluster_id",
         "exchange",
@@ -66,6 +70,7 @@ class StateMachine:
 
     def __init__(self) -> None:
         self.exchange = Exchange()
+        self.blocks = Blocks()
         self.index = 0
         self.chain_digest = _GENESIS
         self.voters: tuple[str, ...] | None = None
@@ -115,6 +120,8 @@ class StateMachine:
         out.append(EVENTS_VERSION)
         digest = blake2b(out.getvalue(), digest_size=_DIGEST_BYTES)
         digest.update(result.events)
+        if sealed := self.blocks.add(index, result.timestamp, result.tape):
+            digest.update(sealed)
         self.chain_digest = digest.digest()
         self.index = index
         self._digest_indexes.append(index)
@@ -166,8 +173,11 @@ class StateMachine:
             if books[symbol].trades
         ]
         version = _VERSION_WITH_ID if self.cluster_id else _VERSION_WITH_VOTERS if self.voters else _VERSION
+        blocks = self.blocks.to_snapshot()
         voters = None if self.voters is None else [*self.voters]
         fields = [version, self.index, self.chain_digest, trades, self.exchange.to_snapshot(), voters, self.cluster_id]
+        if blocks is not None:
+            return encode_snapshot([_VERSION_WITH_BLOCKS, *fields[1:], blocks])
         return encode_snapshot(fields[: _FIELD_COUNTS[version]])
 
     @classmethod
@@ -177,14 +187,14 @@ class StateMachine:
         version = fields[0] if type(fields) is list and fields else None
         if type(fields) is not list or type(version) is not int or len(fields) != _FIELD_COUNTS.get(version):
             raise SnapshotError("the content of the snapshot has a version that this release cannot read")
-        padded: list[object] = [*fields, None, None]
-        _, index, chain_digest, trades, exchange, voters, cluster_id, *_ = padded
+        padded: list[object] = [*fields, None, None, None]
+        _, index, chain_digest, trades, exchange, voters, cluster_id, blocks, *_ = padded
         if type(index) is not int or not 0 <= index <= MAX_INTEGER:
             raise SnapshotError("the log index of the snapshot is out of range")
         if type(chain_digest) is not bytes or len(chain_digest) != _DIGEST_BYTES:
             raise SnapshotError(f"the chain digest of the snapshot does not have {_DIGEST_BYTES} bytes")
         machine = cls()
-        if version == _VERSION_WITH_ID:
+        if version == _VERSION_WITH_ID or cluster_id is not None:
             if type(cluster_id) is not str or not cluster_id:
                 raise SnapshotError("the id of the cluster in the snapshot is not valid")
             machine.cluster_id = cluster_id
@@ -195,6 +205,8 @@ class StateMachine:
         try:
             machine.exchange = Exchange.from_snapshot(exchange, use_up=True)
             _restore_trades(machine.exchange, trades)
+            if version == _VERSION_WITH_BLOCKS:
+                machine.blocks = Blocks.from_snapshot(blocks)
         except ValueError as error:
             raise SnapshotError(f"the snapshot is inconsistent: {error}") from error
         if machine.exchange.log_index > index:

@@ -115,7 +115,7 @@ def clear_book(state: State, command: ClearBook) -> None:
     if book is not None:
         orders = book.live_orders()
         end_orders(state, orders, CANCELED, Reason.BOOK_CLEARED)
-        state.journal.book_event(BOOK_CLEARED, book, len(orders))
+        state.journal.book_event(BOOK_CLEARED, book, len(orders), is_public=False)  # It counts stops too.
 
 
 def set_fees(state: State, command: SetFees) -> None:

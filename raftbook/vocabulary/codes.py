@@ -132,6 +132,12 @@ CLEAR_REJECTED: Final = 48
 ORDER_FILLED: Final = 0
 """An events.OrderFilled begins with it. It is no event."""
 
+# The records of the tape.
+TAPE_ADDED: Final = 1
+TAPE_LOWERED: Final = 2
+TAPE_TRADED: Final = 3
+TAPE_EVENT: Final = 4
+TAPE_SEQUENCE: Final = 5
 # These commands are read without making an object of them. commands.COMMAND_CLASSES has the numbers of all commands.
 NEW_ORDER: Final = 1
 CANCEL_ORDER: Final = 2

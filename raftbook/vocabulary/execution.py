@@ -5,7 +5,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, final
 
-from librt.strings import BytesWriter, read_i64_le, write_i64_le
+from librt.strings import read_i64_le
 from mypy_extensions import mypyc_attr
 
 from raftbook.vocabulary.codes import NONE
@@ -49,40 +49,6 @@ QUEUE_CHANGE: Final = Struct("<6q")
 5. what all orders of the queue show afterwards;
 6. how many they are.
 """
-_ROOM_KEPT_BYTES: Final = 1 << 14
-
-
-@final
-class ChangeRecorder:
-    """Collects the changes of one book's queues during an entry, while it `is_on`."""
-
-    __slots__ = ("_out", "is_on")
-
-    def __init__(self, *, is_on: bool) -> None:
-        self.is_on = is_on
-        self._out = BytesWriter()
-
-    def record(self, order_id: i64, rank: i64, shown: i64, change: i64, quantity: i64, order_count: i64) -> None:
-        """Add a QUEUE_CHANGE."""
-        out = self._out
-        write_i64_le(out, order_id)
-        write_i64_le(out, rank)
-        write_i64_le(out, shown)
-        write_i64_le(out, change)
-        write_i64_le(out, quantity)
-        write_i64_le(out, order_count)
-
-    def take(self) -> bytes:
-        """All changes since the last call."""
-        changes = self._out.getvalue()
-        self.clear()
-        return changes
-
-    def clear(self) -> None:
-        if len(self._out) > _ROOM_KEPT_BYTES:
-            self._out = BytesWriter()  # A writer never shrinks, and each book has one.
-        else:
-            self._out.truncate(0)
 
 
 @final
@@ -145,7 +111,7 @@ class EntryResult:
 
     `events` has the bytes of all events, one after the other (event_bytes.py). `orders` has the final states of orders
     that changed after the last event about them, and `filled` an OrderFilled for each order that traded completely.
-    `touched` lists symbols in the order of their first events.
+    `touched` lists symbols in the order of their first events. `tape` is the public part of the entry (raftbook/tape).
 
     `marks` has three 64-bit integers for each execution: where its events end, how many events the entry has up to
     there, and the place of its order. That is a byte of `events`, NONE, or APART and below.
@@ -160,6 +126,7 @@ class EntryResult:
         "marks",
         "orders",
         "runs",
+        "tape",
         "timestamp",
         "touched",
     )
@@ -175,6 +142,7 @@ class EntryResult:
         self.marks = b""
         self.runs: list[ExecutedRun] = []
         self.touched: list[Touched] = []
+        self.tape = b""
 
     def __len__(self) -> int:
         """The number of executions."""

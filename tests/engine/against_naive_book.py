@@ -24,6 +24,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn, TimeRemainingColumn
 
 from raftbook.engine import RaiseLevel
+from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.engine.dense_flow import DenseFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
@@ -81,6 +82,8 @@ def live(seed: int, *, lists: bool = False, entries_per_check: int = ENTRIES_PER
     both = SideBySide(flow.closed_orders_kept, MOST_KEYS)
     now = flow.first_moment
     both.apply(now, money.begin(flow.instruments()))
+    if isinstance(flow, ListFlow):
+        both.apply(now, _to_newest_level(seed))
     if seed % 10 == 0:
         both.apply(now, a_crowd())
     moments = Random(f"snapshots of {seed}")
@@ -108,6 +111,7 @@ def live_with_sessions(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK)
     sessions = SessionFlow(Random(f"sessions of {seed}"), is_crowded=seed % 5 == 1)
     both, now = SideBySide(flow.closed_orders_kept), flow.first_moment
     both.apply(now, (*sessions.begin()[:1], RaiseLevel(4), *money.begin(flow.instruments()), *sessions.begin()))
+    both.apply(now, _to_newest_level(seed))
     while both.next_sequence <= COMMANDS_PER_LIFE:
         now += flow.elapsed(now) + sessions.elapsed()
         commands = (*money.ordered(flow.commands(now, both.live_orders, both.exchange.statuses)), *money.commands(now))
@@ -126,7 +130,7 @@ def live_at_a_venue(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK) ->
     """As `live`, with schedules and contracts. Every second life goes through bytes."""
     flow = VenueFlow(Random(seed))
     both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 1)
-    both.apply(flow.first_moment, flow.begin())
+    both.apply(flow.first_moment, (*flow.begin(), *_to_newest_level(seed)))
     after = _free_money(both.exchange)
     while both.next_sequence <= COMMANDS_PER_LIFE:
         now = flow.next_time(both.exchange)
@@ -143,6 +147,11 @@ def live_at_a_venue(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK) ->
     both.restore()
     both.assert_equal_state()
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
+
+
+def _to_newest_level(seed: int) -> tuple[RaiseLevel, ...]:
+    """Every fifth life stays at feature level 4."""
+    return () if seed % 5 == 3 else (RaiseLevel(NEWEST_LEVEL),)
 
 
 def _free_money(exchange: Exchange) -> dict[tuple[str, str], int]:

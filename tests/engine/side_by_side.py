@@ -1,4 +1,7 @@
-"""The engine and its oracle side by side: every entry goes to both, and whatever they say or hold must be the same."""
+"""The engine and its oracle side by side: every entry goes to both, and whatever they say or hold must be the same.
+
+Once they write a tape, a mirror follows it.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,8 @@ from msgspec.structs import replace
 
 from raftbook.engine import Entry, Exchange, OrderEvent, OrderType, Rejection, Run, Trade
 from raftbook.simulation.oracle.naive_exchange import NaiveExchange
+from raftbook.simulation.world.replay import followed
+from raftbook.tape.records import decode_books, decode_tape, encode_books
 from raftbook.vocabulary import decode_entry, encode_events
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS
 from tests.engine.determinism import raw_entry
@@ -19,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from raftbook.engine import Command, Event, Execution, OrderState
+    from raftbook.vocabulary.execution import EntryResult
 
 ORIGIN = "n1.1"
 
@@ -33,6 +39,7 @@ class SideBySide:
         self.through_bytes = through_bytes
         self.exchange = Exchange(closed_orders_kept=closed_orders_kept, most_keys=most_keys)
         self.naive = NaiveExchange(closed_orders_kept, most_keys)
+        self.mirror = None
         self.next_sequence = 1
         self.reached: Counter[str] = Counter()
         self.digest = blake2b(digest_size=32)
@@ -54,9 +61,9 @@ class SideBySide:
         return self._compare(self.exchange.execute(self.exchange.log_index + 1, raw), decode_entry(raw))
 
     def apply_entry(self, entry: Entry) -> list[Execution]:
-        return self._compare(self.exchange.apply(self.exchange.log_index + 1, entry), entry)
+        return self._compare(self.exchange.execute_entry(self.exchange.log_index + 1, entry), entry)
 
-    def _compare(self, of_engine: Iterable[Execution], entry: Entry) -> list[Execution]:
+    def _compare(self, of_engine: EntryResult, entry: Entry) -> list[Execution]:
         executions = without_words(of_engine)
         expected = self.naive.apply(self.exchange.log_index, entry)
         assert executions == expected, difference(executions, expected)
@@ -65,6 +72,10 @@ class SideBySide:
         assert encoded == encode_events(_events(expected)), "the same events are encoded otherwise"
         self.digest.update(encoded)
         self._count(executions)
+        if of_engine.tape != self.naive.tape_bytes():
+            _assert_equal("tape", *(decode_tape(tape or b"\x90") for tape in (of_engine.tape, self.naive.tape_bytes())))
+            raise AssertionError("the same tape is encoded otherwise")
+        self.mirror = followed(self.mirror, self.exchange, of_engine)
         return executions
 
     def _count(self, executions: Iterable[Execution]) -> None:
@@ -103,11 +114,15 @@ class SideBySide:
         _assert_equal("accounts", exchange.accounts, naive.accounts)
         _assert_equal("orders", exchange.orders(open_only=False), naive.all_orders(open_only=False))
         assert_equal_sessions(exchange, naive)
+        if self.mirror is not None:
+            _assert_equal("mirror", *(decode_books(encode_books(one)) for one in (exchange, self.mirror.exchange)))
 
     def restore(self) -> None:
         """Goes on with an exchange that was restored from a snapshot of this one."""
         snapshot = self.exchange.to_snapshot()
-        self.exchange = Exchange.from_snapshot(snapshot)
+        books, self.exchange = self.exchange.books, Exchange.from_snapshot(snapshot)
+        for symbol, book in books.items():
+            self.exchange.books[symbol].trades = book.trades  # A state machine's snapshot has them.
         _assert_equal("snapshot of the restored exchange", self.exchange.to_snapshot(), snapshot)
 
 

@@ -210,6 +210,7 @@ class Listing:
 
     __slots__ = (
         "closed_net_quantity",
+        "contract",
         "heads",
         "instrument",
         "is_contract",
@@ -235,6 +236,7 @@ class Listing:
         self.lot_size: i64 = instrument.lot_size
         self.self_trade_prevention: i64 = int(instrument.self_trade_prevention)
         self.settlement: Settlement | None = None
+        self.contract: Contract | None = None
         self.is_contract = instrument.is_contract
         self.is_limited = False
         self.is_spot = False
@@ -247,10 +249,6 @@ class Listing:
         """How an OrderEvent of this instrument begins, by its kind."""
         self.scratch = out
         """Its orders write their texts here."""
-
-    @property
-    def contract(self) -> Contract | None:
-        return None if self.settlement is None else self.settlement.contract
 
 
 def _power_of_ten(exponent: int) -> int:

@@ -7,6 +7,7 @@ chain covers these bytes, and whoever wants an object or JSON makes it from them
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter, write_i64_le
@@ -14,6 +15,7 @@ from mypy_extensions import mypyc_attr
 
 from raftbook.engine.state.order import Order
 from raftbook.engine.state.outcome import Outcome
+from raftbook.engine.state.recorder import TapeWriter
 from raftbook.vocabulary.codes import (
     AUCTION,
     FEES_CHANGED,
@@ -62,6 +64,7 @@ _HEAD_WITH_FEE_ASSETS: Final = array_head(20) + bytes((TRADE,))
 _HEAD_IN_CONTRACT: Final = array_head(22) + bytes((TRADE,))
 _POSITION_SETTLED_HEAD: Final = array_head(10) + bytes((POSITION_SETTLED,))
 _NO_FEE_ASSETS: Final = bytes((NIL, NIL))
+_place_of: Final = attrgetter("place")
 _TRADE: Final = EventKind.TRADE
 _SIDES: Final = {side.value: side for side in Side}
 _REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
@@ -162,6 +165,7 @@ class Journal:
 
     `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
     has the books with an event in this entry. With `times_volatility`, books note when a volatility auction begins.
+    `tape` gets the public part of the entry.
     """
 
     __slots__ = (
@@ -183,6 +187,7 @@ class Journal:
         "last_trade_id",
         "log_index",
         "observer",
+        "tape",
         "time",
         "times_volatility",
         "touched",
@@ -194,6 +199,7 @@ class Journal:
         self.last_trade_id: i64 = 0
         self.auctions: dict[str, OrderBook] = {}
         self.times_volatility = False
+        self.tape = TapeWriter()
         self.observer: Observer | None = None
         self.event_count: i64 = 0
         """The events of the entry at work so far."""
@@ -277,6 +283,10 @@ class Journal:
         for trade in self._trades:
             trade.book.trades.append(result.events[trade.first : trade.end])
         self._trades.clear()
+        if self.tape.is_on:
+            for book in sorted(self.touched, key=_place_of) if len(self.touched) > 1 else self.touched:
+                self.tape.sequence(book.place, book.sequence)
+            result.tape = self.tape.take()
         for book in self.touched:
             result.touched.append(book.touched())
             book.first_sequence = NONE
@@ -298,6 +308,7 @@ class Journal:
             book.recorder.clear()
             book.first_sequence = NONE
         self.touched.clear()
+        self.tape.take()
         self._order_told = None
         self.event_count = 0
         return outcome
@@ -310,6 +321,12 @@ class Journal:
             book.trades_before = len(book.trades)
             self.touched.append(book)
         return book.sequence
+
+    def pass_over(self, book: OrderBook, sequence: i64) -> None:
+        """Count the book's events up to `sequence` as written. A mirror does this for those that it cannot see."""
+        if book.sequence < sequence:
+            self._number(book)
+            book.sequence = sequence
 
     # Events about orders.
 
@@ -389,6 +406,19 @@ class Journal:
                 out.write(_NO_FEE_ASSETS)
                 write_integer(out, settlement.maker_closed)
                 write_integer(out, settlement.taker_closed)
+        if self.tape.is_on:
+            self.tape.traded(
+                book.place,
+                book.sequence,
+                self.time,
+                self.last_trade_id,
+                price,
+                quantity,
+                maker.order_id,
+                taker.order_id,
+                side,
+                in_auction,
+            )
         if self.is_call:
             self._call_trades.append(self._last_trade(book, maker, taker, price, quantity, in_auction))
         else:
@@ -531,10 +561,13 @@ class Journal:
 
     def fees_changed(self, book: OrderBook, fees: Fees, account: str | None) -> None:
         """`account` is None if these are the fees of the instrument."""
-        self.book_event(FEES_CHANGED, book, fees.maker, fees.taker, account)
+        self.book_event(FEES_CHANGED, book, fees.maker, fees.taker, account, is_public=account is None)
 
-    def book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
-        self._write((kind, book.symbol, self._number(book), self.log_index, self.time, *fields))
+    def book_event(self, kind: int, book: OrderBook, *fields: object, is_public: bool = True) -> None:
+        """An event about an instrument. A public one is on the tape too."""
+        event = self._write((kind, book.symbol, self._number(book), self.log_index, self.time, *fields))
+        if is_public and self.tape.is_on:
+            self.tape.event(event)
 
     def repeated_book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
         """The answer to a repeated command: it has no sequence number, and ends with `duplicate`."""
@@ -562,7 +595,9 @@ class Journal:
         """An event without a symbol. `what` are its own fields, such as the key or the node as it is now."""
         self._write((kind, self.log_index, self.time, *what))
 
-    def _write(self, fields: tuple[object, ...]) -> None:
-        """An event that is rare enough to be encoded by a library."""
+    def _write(self, fields: tuple[object, ...]) -> bytes:
+        """Write an event that is rare enough to be encoded by a library. Returns its bytes."""
         self.event_count += 1
-        self._out.write(encode_plain(fields))
+        event: bytes = encode_plain(fields)
+        self._out.write(event)
+        return event

@@ -37,8 +37,8 @@ if TYPE_CHECKING:
 
     from raftbook.engine.instrument.contract import Exposure
     from raftbook.engine.instrument.listing import Listing, Settlement
+    from raftbook.engine.state.recorder import ChangeRecorder
     from raftbook.vocabulary.events import OrderState
-    from raftbook.vocabulary.execution import ChangeRecorder
     from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
     from raftbook.vocabulary.types import Reason
 
@@ -532,8 +532,8 @@ class PriceLevel:
     stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
     needs (settlement.py).
 
-    Only `append`, `remove`, `trade` and `reduce` change the queue, and each tells the `recorder`. The feeds are made of
-    these records, so they need no rule about any type of order.
+    Only `append`, `remove`, `trade` and `reduce` change the queue, and each tells the `recorder`. The feeds and the
+    tape are made of these records, so they need no rule about any type of order.
     """
 
     __slots__ = ("head", "hidden_quantity", "order_count", "price", "quantity", "rank", "recorder", "tail")
@@ -601,7 +601,9 @@ class PriceLevel:
     def trade(self, order: Order, quantity: int) -> None:
         """An order of the queue has traded so much of what it showed. Call this after `Order.fill`."""
         self.quantity -= quantity
-        self._record_fall(order, quantity)
+        if self.recorder.is_on:
+            shown = order.leaves_quantity - order.hidden_quantity
+            self.recorder.record_trade(order.order_id, self.rank, shown, -quantity, self.quantity, self.order_count)
 
     def reduce(self, order: Order, quantity: i64) -> None:
         """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
@@ -616,15 +618,11 @@ class PriceLevel:
         order.hidden_quantity -= hidden
         self.quantity -= shown
         self.hidden_quantity -= hidden
-        if shown != 0:
-            self._record_fall(order, shown)
+        if shown != 0 and self.recorder.is_on:
+            left = order.leaves_quantity - order.hidden_quantity
+            self.recorder.record(order.order_id, self.rank, left, -shown, self.quantity, self.order_count)
         if order.fees is not None:
             order.hold()
-
-    def _record_fall(self, order: Order, quantity: i64) -> None:
-        if self.recorder.is_on:
-            shown = order.leaves_quantity - order.hidden_quantity
-            self.recorder.record(order.order_id, self.rank, shown, -quantity, self.quantity, self.order_count)
 
     def refresh(self, order: Order) -> None:
         """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""

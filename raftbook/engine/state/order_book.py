@@ -26,10 +26,11 @@ from typing import TYPE_CHECKING, Final, final
 from raftbook.engine.instrument.listing import Listing
 from raftbook.engine.state.order import PriceLevel
 from raftbook.engine.state.ranks import Ranks
+from raftbook.engine.state.recorder import ChangeRecorder
 from raftbook.engine.state.trail import Trail
 from raftbook.vocabulary.codes import ABOVE, BUY, CLOSED, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
 from raftbook.vocabulary.events import NO_INDICATION
-from raftbook.vocabulary.execution import ChangeRecorder, Touched
+from raftbook.vocabulary.execution import Touched
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
 
 if TYPE_CHECKING:
@@ -39,9 +40,10 @@ if TYPE_CHECKING:
 
     from raftbook.engine.instrument.calendar import Calendar
     from raftbook.engine.state.order import Order, OrderList
+    from raftbook.engine.state.recorder import TapeWriter
     from raftbook.vocabulary.records import Instrument
 
-_NOT_RECORDED: Final = ChangeRecorder(is_on=False)
+_NOT_RECORDED: Final = ChangeRecorder()
 """For the queues that the market does not see: those of stops, and of orders without a price."""
 
 
@@ -198,7 +200,7 @@ class OrderBook:
         "volatile_since",
     )
 
-    def __init__(self, instrument: Instrument, place: int) -> None:
+    def __init__(self, instrument: Instrument, place: int, tape: TapeWriter) -> None:
         self.listing = Listing(instrument)
         self.place = place
         self.calendar: Calendar | None = None
@@ -215,7 +217,7 @@ class OrderBook:
         # The price band for the order at work.
         self.lowest_trade: i64 = 0
         self.highest_trade: i64 = MAX_INTEGER
-        self.recorder = ChangeRecorder(is_on=True)
+        self.recorder = ChangeRecorder(tape, place)
         self.bids = BookSide(BUY, self.recorder)
         self.asks = BookSide(SELL, self.recorder)
         # A rising price reaches the lowest of the stops above first, a falling one the highest of those below.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.state.closed_orders import ClosedOrders
 from raftbook.engine.state.expiry import Expiries
@@ -20,7 +20,6 @@ IDLE_ACCOUNTS: Final = 1_000
 """So many accounts may stay without live orders, because accounts that only take come back with every order."""
 
 
-@final
 class OrderRegistry:
     """`orders` has the live ones and those in `closed`, as bytes, in order-id order. `expiries` has those that expire.
 

@@ -23,6 +23,7 @@ from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecor
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
 from raftbook.vocabulary.types import (
     MAX_INTEGER,
+    TAPE_LEVEL,
     TRANSFER_LIMIT_LEVEL,
     TRANSFERS_KEPT_NS,
     VENUE_LEVEL,
@@ -222,6 +223,7 @@ class State:
         if level >= VENUE_LEVEL:
             self.request.least_price = BELOW_ZERO
             self.journal.times_volatility = True
+        self.journal.tape.is_on = level >= TAPE_LEVEL
 
     def is_spent(self, invitation: str) -> bool:
         """Whether the invitation has added a node that was removed since. O(nodes)."""
@@ -238,7 +240,7 @@ class State:
     def open_book(self, instrument: Instrument) -> OrderBook:
         """The book of an instrument that is new."""
         symbol = instrument.symbol
-        book = self.books[symbol] = OrderBook(instrument, len(self.books))
+        book = self.books[symbol] = OrderBook(instrument, len(self.books), self.journal.tape)
         self.set_instrument(book, instrument)
         return book
 
@@ -256,6 +258,7 @@ class State:
         base = self.funds.assets[instrument.base_asset or quote.asset]
         fee_account = self.registry.account(instrument.fee_account)
         listing.settlement = Settlement(instrument, base, quote, fee_account.balance, listing.settlement)
+        listing.contract = listing.settlement.contract
 
     def account_record(self, name: str) -> AccountRecord:
         return self.accounts.get(name) or AccountRecord(name)

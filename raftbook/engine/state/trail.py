@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, final
 from sortedcontainers import SortedDict, SortedList
 
 from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.state.recorder import ChangeRecorder
 from raftbook.vocabulary.codes import NONE, SELL
-from raftbook.vocabulary.execution import ChangeRecorder
 from raftbook.vocabulary.types import HUNDRED_PERCENT
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Trail:
     __slots__ = ("_by_best", "_group_of", "_highest_limit", "_limits", "_lowest_best", "_sign", "_tick_size", "queue")
 
     def __init__(self, side: int, tick_size: int) -> None:
-        self.queue = PriceLevel(NONE, NONE, ChangeRecorder(is_on=False))
+        self.queue = PriceLevel(NONE, NONE, ChangeRecorder())
         self._sign = 1 if side == SELL else -1
         self._tick_size = tick_size
         self._group_of: dict[int, _Group] = {}

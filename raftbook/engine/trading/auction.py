@@ -79,7 +79,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
     """Head with head until one side has nobody left who accepts the price. Returns the quantity traded."""
     total: int = 0
     while True:
-        buy, sell = _first(book.bids, price), _first(book.asks, price)
+        buy, sell = first_at(book.bids, price), first_at(book.asks, price)
         if buy is None or sell is None:
             return total
         # An int, so that the total may be beyond 64 bits.
@@ -112,7 +112,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
         total += quantity
 
 
-def _first(side: BookSide, price: int) -> Order | None:
+def first_at(side: BookSide, price: int) -> Order | None:
     """The first order of the side that accepts this price."""
     if side.unpriced.head is not None:
         return side.unpriced.head

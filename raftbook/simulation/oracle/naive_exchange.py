@@ -8,7 +8,7 @@ keeps everything in lists, which it searches from end to end. It leaves out the 
     naive_calendar.py    local time and phases
     naive_terms.py       what a new or replaced order or a list says, and why it is refused
     naive_matching.py    how orders trade, which stops and exits follow, auctions
-    naive_records.py     orders, books, and the events
+    naive_records.py     orders, books, the events and the tape
     naive_money.py       assets, balances, fees and transfers
     naive_contracts.py   positions, and what orders in a contract hold
     naive_members.py     API keys and nodes of the cluster
@@ -98,6 +98,7 @@ class NaiveExchange(FundedRecords):
         Steps and expired orders go before. Payouts and the indications of auctions follow.
         """
         self.log_index, self.event_count = log_index, 0
+        self.tape, self.touched = [], set()
         self._go_to(max(self.time, entry.timestamp))
         executions = self._of_the_entry()
         for run in entry.runs:
@@ -431,12 +432,14 @@ class NaiveExchange(FundedRecords):
         )
         if is_lower:
             order.lower_to(wanted.quantity)
+            self.show(order)
         else:
+            self.book_of(order).remove(order)
+            self.show(order)
             order.price, order.stop_price, order.display_quantity, order.expire_time = terms
             order.quantity, order.tip = wanted.quantity, None
             if order.status is OrderStatus.UNTRIGGERED:
                 order.trailing_since = None
-            self.book_of(order).remove(order)
         self.tell_order(EventKind.ORDER_REPLACED, order)
         return not is_lower
 

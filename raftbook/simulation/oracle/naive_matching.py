@@ -145,6 +145,7 @@ def _prevent(records: NaiveRecords, maker: NaiveOrder, taker: NaiveOrder) -> Non
                 records.cancel(order, Reason.SELF_TRADE, other)
             else:
                 order.lower_to(order.quantity - both)
+                records.show(order)
                 records.tell_order(EventKind.ORDER_RESTATED, order, Reason.SELF_TRADE, other)
                 records.end(records.others(order), Reason.SELF_TRADE, other)
         return
@@ -163,6 +164,7 @@ def _after_trade(records: NaiveRecords, order: NaiveOrder) -> None:
     elif order.tip == 0:
         order.tip = order.full_tip
         records.note_arrival(order)
+        records.show(order)
         records.tell_order(EventKind.ORDER_RESTATED, order, Reason.ICEBERG_REFRESH)
 
 
@@ -175,6 +177,7 @@ def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
     else:
         order.tip = order.full_tip
         book.resting.append(order)
+        records.show(order)
 
 
 def run_queue(records: NaiveRecords, book: NaiveBook) -> None:

@@ -11,8 +11,24 @@ from math import ceil
 from operator import attrgetter
 from typing import Any, Final
 
+from msgspec import Raw
+
+from raftbook.tape.records import Added, Copied, Lowered, Record, Sequence, traded
 from raftbook.vocabulary.commands import FROZEN_FIELDS, NewList, NewOrder
-from raftbook.vocabulary.events import NO_INDICATION, Event, Indication, InstrumentEvent, OrderEvent, OrderState, Trade
+from raftbook.vocabulary.event_bytes import encode_event, encode_plain
+from raftbook.vocabulary.events import (
+    NO_INDICATION,
+    AuctionEvent,
+    Event,
+    FeesEvent,
+    Indication,
+    InstrumentEvent,
+    OrderEvent,
+    OrderState,
+    ScheduleEvent,
+    SettlementEvent,
+    Trade,
+)
 from raftbook.vocabulary.records import NO_SCHEDULE, AccountRecord, Instrument, Schedule
 from raftbook.vocabulary.types import (
     LIVE_STATUSES,
@@ -81,7 +97,7 @@ class NaiveOrder:
     `tip` is what the book shows of an iceberg, and None for every other order and while it is in no book. `fees` are
     (maker, taker) where orders are backed by money. `best` is the best last trade that a trailing stop has seen.
     `runs_out` is why an order for an amount is canceled when it has traded its quantity. `costs` is what a market buy
-    holds when it arrives.
+    holds when it arrives. `shown` is what the tape has told of it.
     """
 
     order_id: int
@@ -105,6 +121,7 @@ class NaiveOrder:
     best: int = 0
     runs_out: Reason | None = None
     costs: int = 0
+    shown: int = 0
 
     @property
     def is_live(self) -> bool:
@@ -271,6 +288,7 @@ class NaiveRecords(ABC):
     """`orders` are all known, in order-id order, and `closed` those that are closed, in the order of their closing.
 
     `events` are those of the execution under way. `event_count` counts those of the entry.
+    `tape` has the records of the entry, and `touched` the symbols whose sequence it has raised.
     """
 
     def __init__(self, closed_orders_kept: int, feature_level: int) -> None:
@@ -287,6 +305,8 @@ class NaiveRecords(ABC):
         self.arrival_count = 0
         self.events: list[Event] = []
         self.event_count = 0
+        self.tape: list[Record] = []
+        self.touched: set[str] = set()
         self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
 
     @abstractmethod
@@ -335,6 +355,7 @@ class NaiveRecords(ABC):
         order.tip = None
         book = self.book_of(order)
         book.remove(order)
+        self.show(order)
         if status is OrderStatus.FILLED and order.is_entry:
             book.filled_entries.append(order)
         self.closed.append(order)
@@ -382,12 +403,38 @@ class NaiveRecords(ABC):
         self.book_of(taker).last_price = price
         maker.take(quantity, price)
         taker.take(quantity, price)
+        for order in (maker, taker):
+            order.shown = max(0, order.shown - quantity)
         fees = self.settle(maker, taker, price, quantity)
         self.trade_count += 1
         parties = [(order.order_id, order.command.client_order_id, order.command.account) for order in (maker, taker)]
         terms = (self.trade_count, price, quantity, *parties[0], *parties[1], taker.command.side, auction, *fees)
         self.tell_of(taker.command.symbol, Trade, EventKind.TRADE, *terms)
         self.end(self.other_of_pair(maker) + self.other_of_pair(taker), Reason.OCO)
+
+    # The tape.
+
+    def add_record(self, record: Record) -> None:
+        if self.feature_level >= 5:
+            self.tape.append(record)
+
+    def show(self, order: NaiveOrder) -> None:
+        """The tape tells it if the book shows more or less of the order than before."""
+        book = self.book_of(order)
+        shown = order.visible_quantity if order.price is not None and order in book.resting else 0
+        if shown != order.shown:
+            level = [other for other in book.resting if (other.buys, other.price) == (order.buys, order.price)]
+            total = sum(other.visible_quantity for other in level)
+            place = [*self.books.values()].index(book)
+            added = Added(place, order.order_id, order.command.side, order.limit, shown, total)
+            self.add_record(added if shown > order.shown else Lowered(order.order_id, shown, total))
+            order.shown = shown
+
+    def tape_bytes(self) -> bytes:
+        """The tape of the last entry."""
+        books = enumerate(self.books.items())
+        ends = [Sequence(place, book.sequence) for place, (symbol, book) in books if symbol in self.touched]
+        return encode_plain([*self.tape, *ends]) if ends and self.feature_level >= 5 else b""
 
     # Events.
 
@@ -407,7 +454,14 @@ class NaiveRecords(ABC):
         if symbol is not None and not more.get("duplicate"):
             self.books[symbol].sequence += 1
             sequence = self.books[symbol].sequence
-        self.add_event(event(kind, symbol, sequence, self.log_index, self.time, *fields, **more))
+            self.touched.add(symbol)
+        told = event(kind, symbol, sequence, self.log_index, self.time, *fields, **more)
+        self.add_event(told)
+        is_public = isinstance(told, InstrumentEvent | AuctionEvent | ScheduleEvent | SettlementEvent)
+        if isinstance(told, Trade):
+            self.add_record(traded(told, [*self.books].index(told.symbol)))
+        elif sequence is not None and (is_public or (isinstance(told, FeesEvent) and told.account is None)):
+            self.add_record(Copied(Raw(encode_event(told))))
 
     def tell_order(
         self,

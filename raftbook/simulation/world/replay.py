@@ -2,7 +2,8 @@
 
 The log goes through the engine, which must give the digests and states of the nodes again, and the answers of their
 clients. One command after the other, it also goes through the naive engine, which follows the matching rules alone.
-Both must tell the same events, and end with the same books, orders, balances and positions.
+Both must tell the same events, and end with the same books, orders, balances and positions. Both must
+write the same tape, and a mirror must follow it.
 """
 
 from __future__ import annotations
@@ -15,9 +16,14 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftbook.engine import Event, Exchange, Execution, Rejection
+from raftbook.errors import TapeError
 from raftbook.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.state_machine import StateMachine
+from raftbook.tape.mirror import Mirror
+from raftbook.tape.records import encode_books
 from raftbook.vocabulary import decode_entry
+from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.types import TAPE_LEVEL
 
 
 class InvariantError(AssertionError):
@@ -53,17 +59,21 @@ def replay(
     state, naive = StateMachine(), NaiveExchange()
     executions: dict[tuple[str, int], Execution] = {}
     events: Counter[str] = Counter()
+    mirror: Mirror | None = None
     for index, (_, raw_entry, voters, cluster_id) in sorted(log.items()):
         if raw_entry is None:
             state.advance(index, voters, cluster_id)
             continue
         entry = decode_entry(raw_entry)
         expected = [] if entry is None else naive.apply(index, entry)
-        for seen, serial in zip_longest(state.apply(index, raw_entry), expected):
+        applied = state.apply(index, raw_entry)
+        for seen, serial in zip_longest(applied, expected):
             if seen is None or _without_words(seen) != serial:
                 raise InvariantError(f"serial execution has another result at {index}\nseen: {seen}\nserial: {serial}")
             executions[seen.origin, seen.sequence] = seen
             events.update(map(_name, seen.events))
+        require(entry is None or applied.tape == naive.tape_bytes(), f"serial execution has another tape at {index}")
+        mirror = followed(mirror, state.exchange, applied)
         same = digests.get(index, state.chain_digest) == state.chain_digest
         require(same, f"the nodes had another digest at {index} than the log gives")
     for answer in answers:
@@ -74,8 +84,21 @@ def replay(
     for node_id, other in states.items():
         require(other.to_snapshot() == snapshot, f"{node_id} has another state than the log gives")
     _compare(state.exchange, naive)
+    require(mirror is None or encode_books(mirror.exchange) == encode_books(state.exchange), "a mirror has other books")
     events.update({f"step: {step.name.lower()}": count for step, count in naive.steps_taken.items()})
     return events
+
+
+def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> Mirror | None:
+    """The mirror after the exchange's latest entry. It begins as soon as the exchange has a tape."""
+    try:
+        if mirror is None and exchange.feature_level >= TAPE_LEVEL:
+            return Mirror(encode_books(exchange), exchange.log_index, exchange.time)
+        if mirror is not None and result.tape:
+            mirror.apply(result.log_index, result.timestamp, result.tape)
+    except TapeError as error:
+        raise InvariantError(f"a mirror raises a false alarm: {error}") from error
+    return mirror
 
 
 def _without_words(execution: Execution) -> Execution:

@@ -1,0 +1,295 @@
+"""The mirror: books that follow the tape, with the engine's own book and matching, and without money.
+
+Each trade arrives as an `ioc` order for just that trade. The mirror's journal writes a tape too, and it must be the
+same. So a trade that passes a better or an earlier order shows. So does an order that rests across the other side of a
+trading book. In an uncross, each shown order must be first in line, and accept the price.
+
+The mirror believes what depends on hidden orders or on money: cancels, and the price of an auction.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.instrument.amounts import product_fits
+from raftbook.engine.instrument.contract import Contract
+from raftbook.engine.state.order import Account, Order, OrderRequest, Terms
+from raftbook.engine.state.registry import OrderRegistry
+from raftbook.engine.trading.auction import first_at
+from raftbook.engine.trading.matching import after_fill, arrive
+from raftbook.errors import TapeBreachError, UnreadableTapeError
+from raftbook.tape.records import Added, Copied, Lowered, Traded, decode_books, decode_tape
+from raftbook.vocabulary.codes import BUY, GTC, INDICATIVE_CHANGED, IOC, LIMIT, NO_PREVENTION, NONE, SELL, TRADING
+from raftbook.vocabulary.event_bytes import decode_events, decode_plain, encode_event
+from raftbook.vocabulary.events import (
+    AuctionEvent,
+    FeesEvent,
+    Indication,
+    InstrumentEvent,
+    ScheduleEvent,
+    SettlementEvent,
+    Trade,
+)
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, SYMBOL_PATTERN, TAPE_LEVEL, EventKind
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.tape.records import PublicBook, Record
+    from raftbook.vocabulary.events import Event
+    from raftbook.vocabulary.execution import EntryResult
+
+_NOBODY: Final = "-"
+"""The account and the client order id of every order here."""
+_AFTER_PLACE: Final = 5
+"""An event about an instrument has its own fields after kind, symbol, sequence, log index and time."""
+
+
+def _require(holds: bool, breach: str) -> None:
+    if not holds:
+        raise TapeBreachError(breach)
+
+
+@final
+class _ShownOrders(OrderRegistry):
+    """A registry that forgets an order when it leaves the book. Its id may come again, with an iceberg's next tip."""
+
+    def close(self, order: Order, status: i64) -> None:
+        order.status = status
+        order.leaves_quantity = 0
+        self.orders.pop(order.order_id, None)
+
+
+@final
+class Mirror:
+    """`exchange` has the books, for reading. After an error, they are those at the record that caused it."""
+
+    __slots__ = ("_account", "_books", "_journal", "_request", "_shown", "exchange")
+
+    def __init__(self, books: bytes, log_index: int, time: int) -> None:
+        """Begin with the PublicBooks at this log index. Raises the errors of `apply`."""
+        self.exchange = Exchange(feature_level=TAPE_LEVEL)
+        self._journal = self.exchange.journal
+        self._books: list[OrderBook] = []
+        self._shown = _ShownOrders(1)
+        self._account = Account(_NOBODY, {})
+        self._request = OrderRequest()
+        self._request.client_order_id = _NOBODY.encode()
+        self._request.order_type = LIMIT
+        self._request.self_trade_prevention = NO_PREVENTION
+        try:
+            first = decode_books(books)
+        except ValueError as error:
+            raise UnreadableTapeError(f"the books cannot be read: {error}") from error
+        self._journal.log_index, self._journal.time = log_index, time
+        self._journal.last_trade_id = first.last_trade_id
+        for book in first.books:
+            self._restore(book)
+
+    def _restore(self, public: PublicBook) -> None:
+        _require(public.instrument.symbol not in self.exchange.books, "an instrument has two books")
+        book = self._list(public.instrument)
+        book.phase, book.sequence, book.indication = int(public.status), public.sequence, public.indication
+        book.last_trade = NONE if public.last_price is None else public.last_price
+        if book.listing.contract is not None:
+            book.listing.contract.settlement_price = public.settlement_price
+        book.recorder.is_on = False
+        for side, orders in ((BUY, public.bids), (SELL, public.asks)):
+            for order_id, price, quantity in orders:
+                self._add(book, order_id, side, price, quantity)
+        book.recorder.is_on = True
+        book.trades = [encode_event(_trade_of(book, log_index, trade)) for log_index, trade in public.trades]
+
+    def apply(self, log_index: int, time: int, tape: bytes) -> EntryResult:
+        """Follow the tape of a later entry. The result is for a Feed. O(records x log levels).
+
+        Raises:
+            UnreadableTapeError: it is no tape that this release knows.
+            TapeBreachError: no exchange with these books can have written it.
+        """
+        try:
+            records: list[Record] = decode_tape(tape)
+        except ValueError as error:
+            raise UnreadableTapeError(f"the tape of entry {log_index} cannot be read: {error}") from error
+        journal = self._journal
+        journal.begin(log_index, time)
+        try:
+            for record in records:
+                self._follow(record)
+        except TapeBreachError as breach:
+            raise TapeBreachError(f"in entry {log_index}, {breach}") from None
+        journal.time = time
+        journal.end_command(None)
+        journal.end_run("", 0, 1)
+        result = journal.end()
+        if result.tape != tape:
+            raise TapeBreachError(f"in entry {log_index}, {_difference(records, result.tape)}")
+        return result
+
+    def _follow(self, record: Record) -> None:
+        if isinstance(record, Added):
+            self._add(self._book(record.book), record.order_id, int(record.side), record.price, record.quantity)
+        elif isinstance(record, Lowered):
+            self._lower(record.order_id, record.quantity)
+        elif isinstance(record, Traded):
+            self._trade(self._book(record.book), record)
+        elif isinstance(record, Copied):
+            self._copy(bytes(record.event))
+        else:
+            self._journal.pass_over(self._book(record.book), record.sequence)
+
+    def _book(self, place: int) -> OrderBook:
+        _require(place < len(self._books), "a record names a book that does not exist")
+        return self._books[place]
+
+    def _order(self, book: OrderBook, order_id: int, side: int, price: int, quantity: int, time_in_force: int) -> Order:
+        self._request.side, self._request.time_in_force = side, time_in_force
+        return Order(order_id, self._account, self._request, book.listing, Terms(price, quantity, NONE, NONE, NONE))
+
+    def _add(self, book: OrderBook, order_id: int, side: int, price: int, quantity: int) -> None:
+        level = book.side_of(side).level_at(price)
+        fits = product_fits(price, quantity, 0) and (level is None or level.has_room_for(quantity))
+        if not fits or order_id in self._shown.orders:
+            raise TapeBreachError(f"order {order_id} is in the book already, or is too large")
+        if book.phase == TRADING and book.opposite_of(side).reaches(price):
+            raise TapeBreachError(f"order {order_id} rests in {book.symbol}, though it can trade")
+        order = self._shown.orders[order_id] = self._order(book, order_id, side, price, quantity, GTC)
+        book.side_of(side).add(order)
+
+    def _lower(self, order_id: int, quantity: int) -> None:
+        order = self._shown.orders.get(order_id)
+        if not isinstance(order, Order) or order.level is None or quantity >= order.leaves_quantity:
+            raise TapeBreachError(f"order {order_id} is lowered, but the book does not show more of it")
+        if quantity == 0:
+            self.exchange.books[order.symbol].withdraw(order)
+            del self._shown.orders[order_id]
+        else:
+            order.level.reduce(order, order.leaves_quantity - quantity)
+
+    def _go_to(self, book: OrderBook, sequence: int, time: int) -> None:
+        """Let the next event of the book have this sequence and time."""
+        _require(book.sequence < sequence <= MAX_INTEGER, "the sequence of a book goes back")
+        _require(0 <= time <= MAX_INTEGER, "a time is out of range")
+        self._journal.pass_over(book, sequence - 1)
+        if time != self._journal.time:
+            self._journal.set_time(time)
+
+    def _trade(self, book: OrderBook, trade: Traded) -> None:
+        _require(trade.trade_id == self._journal.last_trade_id + 1, "the id of a trade is not the next one")
+        _require(trade.auction is (book.phase != TRADING), "a trade does not fit the status of its book")
+        _require(product_fits(trade.price, trade.quantity, 0), "a trade is too large")
+        self._go_to(book, trade.sequence, trade.timestamp)
+        side = int(trade.taker_side)
+        if trade.auction:
+            maker = self._in_uncross(book, trade, trade.maker_order_id, BUY + SELL - side)
+            self._uncross(book, trade, maker, self._in_uncross(book, trade, trade.taker_order_id, side))
+            return
+        _require(trade.taker_order_id not in self._shown.orders, "a resting order takes")
+        first = first_at(book.opposite_of(side), trade.price)
+        if first is not None and first.order_id != trade.maker_order_id:
+            raise TapeBreachError(_passes(trade, first))
+        if first is None or trade.quantity > first.leaves_quantity:
+            raise TapeBreachError(f"trade {trade.trade_id} takes more than order {trade.maker_order_id} shows")
+        taker = self._order(book, trade.taker_order_id, side, trade.price, trade.quantity, IOC)
+        arrive(taker, book, self._shown, self._journal)
+
+    def _in_uncross(self, book: OrderBook, trade: Traded, order_id: int, side: int) -> Order:
+        """One side of the trade. If the book does not show it, it is a market order, and those come first."""
+        order = self._shown.orders.get(order_id)
+        if not isinstance(order, Order):
+            return self._order(book, order_id, side, trade.price, trade.quantity, IOC)
+        first = first_at(book.side_of(side), trade.price)
+        if first is not None and first is not order:
+            raise TapeBreachError(_passes(trade, first))
+        if first is None or trade.quantity > order.leaves_quantity:
+            raise TapeBreachError(f"order {order_id} does not accept the price or quantity of trade {trade.trade_id}")
+        _require(product_fits(trade.price, trade.quantity, order.notional), "a trade is too large")
+        return order
+
+    def _uncross(self, book: OrderBook, trade: Traded, maker: Order, taker: Order) -> None:
+        for order in (maker, taker):
+            order.fill(trade.price, trade.quantity)
+            if order.level is not None:
+                order.level.trade(order, trade.quantity)
+                after_fill(order, order.level, book.side_of(order.side), book, self._shown, self._journal)
+        book.last_trade = trade.price
+        self._journal.traded(book, maker, taker, trade.price, trade.quantity, in_auction=True)
+
+    def _copy(self, raw: bytes) -> None:
+        event = _event_of(raw)
+        if not isinstance(event, InstrumentEvent | FeesEvent | AuctionEvent | SettlementEvent | ScheduleEvent):
+            raise UnreadableTapeError(f"the tape has an event of the kind {event.kind.label}")
+        if isinstance(event, InstrumentEvent) and event.kind is not EventKind.STATUS_CHANGED:
+            self._list(event.instrument)
+        book = self.exchange.books.get(event.symbol)
+        if book is None:
+            raise TapeBreachError("an event names a book that does not exist")
+        self._go_to(book, event.sequence or 0, event.timestamp)
+        self._journal.book_event(int(event.kind), book, *decode_plain(raw)[_AFTER_PLACE:])
+        if isinstance(event, InstrumentEvent):
+            book.change_status(int(event.status))
+            if book.phase == TRADING and book.bids.best is not None and book.asks.reaches(book.bids.best.price):
+                raise TapeBreachError(f"{book.symbol} begins to trade while its book is crossed")
+        elif isinstance(event, FeesEvent):
+            self._list(book.instrument._replace(maker_fee=event.maker_fee, taker_fee=event.taker_fee))
+        elif isinstance(event, AuctionEvent) and event.kind == INDICATIVE_CHANGED:
+            book.indication = Indication(event.price, event.quantity, event.imbalance_quantity, event.imbalance_side)
+        elif isinstance(event, SettlementEvent) and book.listing.contract is not None:
+            book.listing.contract.settlement_price = event.price
+
+    def _list(self, instrument: Instrument) -> OrderBook:
+        """Add or change an instrument. Its book matches without its limits and its money."""
+        exchange, symbol = self.exchange, instrument.symbol
+        decimals = (instrument.price_decimals, instrument.quantity_decimals)
+        _require(0 <= min(decimals) <= max(decimals) <= MAX_DECIMALS, "an instrument has too many decimals")
+        _require(SYMBOL_PATTERN.fullmatch(symbol) is not None, "a symbol is not valid")
+        if symbol not in exchange.books:
+            self._books.append(exchange.open_book(Instrument(symbol, 0, 0, 1, 1)))
+        listing = exchange.books[symbol].listing
+        exchange.instruments[symbol] = listing.instrument = instrument
+        if instrument.is_contract and not listing.is_contract:
+            listing.is_contract, listing.contract = True, Contract(instrument, 0)
+        return exchange.books[symbol]
+
+
+def _event_of(raw: bytes) -> Event:
+    try:
+        return decode_events(raw, 1)[0]
+    except (ValueError, TypeError, LookupError) as error:
+        raise UnreadableTapeError(f"an event of the tape cannot be read: {error}") from error
+
+
+def _trade_of(book: OrderBook, log_index: int, trade: Traded) -> Trade:
+    return Trade(
+        EventKind.TRADE,
+        book.symbol,
+        trade.sequence,
+        log_index,
+        trade.timestamp,
+        trade.trade_id,
+        trade.price,
+        trade.quantity,
+        trade.maker_order_id,
+        _NOBODY,
+        _NOBODY,
+        trade.taker_order_id,
+        _NOBODY,
+        _NOBODY,
+        trade.taker_side,
+        trade.auction,
+    )
+
+
+def _passes(trade: Traded, first: Order) -> str:
+    return f"trade {trade.trade_id} passes order {first.order_id}, which is first in line in {first.symbol}"
+
+
+def _difference(records: list[Record], own_tape: bytes) -> str:
+    own: list[Record] = decode_tape(own_tape) if own_tape else []
+    for told, written in zip(records, own, strict=False):
+        if told != written:
+            return f"the tape has {told}, but the book leads to {written}"
+    return "the tape has other records than the books lead to"

@@ -1,0 +1,185 @@
+"""What the tape tells, and what a mirror makes of it. The lives of tests/engine check both too."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+
+from raftbook.engine import RaiseLevel, Side
+from raftbook.errors import TapeBreachError, TapeError, UnreadableTapeError
+from raftbook.feed import Feed, MarketChannel
+from raftbook.feed.channels import MARKET_CHANNELS
+from raftbook.state_machine import StateMachine
+from raftbook.tape.mirror import Mirror
+from raftbook.tape.records import Added, Lowered, Sequence, Traded, decode_tape, encode_books
+from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
+from tests.engine.determinism import raw_entry
+from tests.engine.venue_flow import VenueFlow
+from tests.tape.venue import ACME, Venue
+from tests.tiers import seeds
+
+
+def test_the_tape_has_what_the_book_shows_and_nothing_else():
+    venue = Venue()
+    result = venue.enter(
+        "alice sell 50 ACME @ 101 display=10 id=iceberg",
+        "bob sell 5 ACME @ 101 id=b",
+        "bob sell 7 ACME @ 90 stop=95 id=stop",
+        "bob replace b quantity=4",
+        "carol buy 12 ACME @ 101 id=c",
+        "carol cancel nothing",
+        "bob cancel b",
+    )
+    assert decode_tape(result.tape) == [
+        Added(0, 1, Side.SELL, 101, 10, total=10),
+        Added(0, 2, Side.SELL, 101, 5, total=15),
+        Lowered(2, 4, total=14),
+        Traded(0, 7, 0, 1, 101, 10, 1, 4, Side.BUY, auction=False),
+        Added(0, 1, Side.SELL, 101, 10, total=14),
+        Traded(0, 9, 0, 2, 101, 2, 2, 4, Side.BUY, auction=False),
+        Lowered(2, 0, total=10),
+        Sequence(0, 10),
+    ]
+    assert result.tape.hex() == (
+        "98 9701000102650a0a 970100020265050f 940202040e 9b0300070001650a010401c2 9701000102650a0e "
+        "9b03000900026502020401c2 940202000a 9305000a"
+    ).replace(" ", "")
+
+
+def test_an_entry_has_no_tape_if_it_is_private_or_below_level_5():
+    assert Venue().enter("asset USD decimals=2", "alice deposits 9 USD ref=r").tape == b""
+    assert Venue(StateMachine()).enter("level 4", ACME, "alice buy 1 ACME @ 5 id=a").tape == b""
+
+
+def test_other_names_for_accounts_and_orders_give_the_same_tape():
+    def tape(one, other):
+        result = Venue().enter(
+            "asset USD decimals=2",
+            "instrument RAIN price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 quote=USD floor=0 cap=1",
+            f"{one} deposits 9 USD ref={one}",
+            f"{other} deposits 9 USD ref={other}",
+            f"fees RAIN {one} maker=0.1 taker=0.2",
+            f"{one} buy 5 RAIN @ 0.50 display=2 id={one}1 label={one}",
+            f"{other} sell 3 RAIN @ 0.50 id={other}1",
+            f"{other} sell 900 RAIN @ 0.50 id={other}2",
+            "clear RAIN",
+        )
+        return result.tape
+
+    assert [type(record) for record in decode_tape(tape("alice", "bob"))].count(Traded) == 2
+    assert tape("alice", "bob") == tape("somebody-else", "z")
+
+
+def life(seed, entries):
+    """A state machine at level 5 after each of its entries, with the result. It has schedules and contracts."""
+    flow, machine = VenueFlow(Random(seed)), StateMachine()
+    now, sequence, commands = flow.first_moment, 1, (RaiseLevel(5), *flow.begin())
+    for index in range(1, entries + 1):
+        yield machine, machine.apply(index, raw_entry(now, sequence, commands))
+        sequence += len(commands)
+        now = flow.next_time(machine.exchange)
+        commands = flow.next_commands(now, machine.exchange)
+
+
+def messages(feed, positions):
+    """What a subscriber of each market channel gets after its position, and the snapshot of a new one."""
+    for symbol in feed:
+        for channel in (MarketChannel(name, symbol) for name in MARKET_CHANNELS):
+            for update in feed.updates_after(symbol, positions.get(symbol, 0)):
+                yield from channel.messages_of(update, channel.instrument(feed))
+            snapshot = channel.snapshot(feed)
+            yield snapshot.message, {name: found.values for name, found in snapshot.lists.items()}
+
+
+@pytest.mark.parametrize("seed", seeds(10, quick=2))
+def test_a_mirror_gives_the_same_feeds_as_the_venue(seed):
+    mirror = None
+    for machine, result in life(seed, 150):
+        if result.log_index == 10 * seed + 1:
+            mirror = Mirror(encode_books(machine.exchange), machine.index, machine.exchange.time)
+            feeds = [Feed(one.exchange, machine.index, events_kept=10_000) for one in (machine, mirror)]
+        elif mirror is not None and result.tape:
+            positions = {symbol: feeds[0].sequence(symbol) for symbol in feeds[0]}
+            feeds[0].apply(result)
+            feeds[1].apply(mirror.apply(result.log_index, result.timestamp, result.tape))
+            assert [*messages(feeds[1], positions)] == [*messages(feeds[0], positions)]
+    assert mirror.exchange.journal.last_trade_id == machine.exchange.journal.last_trade_id > 0
+
+
+BOOK = ("a sell 5 ACME @ 101 id=1", "b sell 5 ACME @ 101 id=2", "c sell 5 ACME @ 102 id=3", "d buy 5 ACME @ 99 id=4")
+FAIR = Traded(0, 7, 0, 1, 101, 5, maker_order_id=1, taker_order_id=5, taker_side=Side.BUY, auction=False)
+
+
+@pytest.mark.parametrize(
+    ("record", "breach"),
+    [
+        (replace(FAIR, maker_order_id=2), "trade 1 passes order 1, which is first in line in ACME"),
+        (replace(FAIR, maker_order_id=3, price=102), "trade 1 passes order 1"),
+        (replace(FAIR, maker_order_id=77), "trade 1 passes order 1"),
+        (replace(FAIR, price=102), "price=102.* but the book leads to .*price=101"),
+        (replace(FAIR, price=100), "takes more than order 1 shows"),
+        (replace(FAIR, quantity=6), "takes more than order 1 shows"),
+        (replace(FAIR, trade_id=2), "not the next one"),
+        (replace(FAIR, maker_order_id=77, auction=True), "does not fit the status"),
+        (Added(0, 5, Side.BUY, 101, 1, 1), "order 5 rests in ACME, though it can trade"),
+        (Added(0, 5, Side.BUY, 99, 1, total=1), "total=1.* but the book leads to .*total=6"),
+        (Lowered(77, 0, 0), "order 77 is lowered, but"),
+    ],
+)
+def test_a_mirror_notices_what_no_exchange_with_its_books_can_do(record, breach):
+    venue = Venue()
+    venue.enter(*BOOK)
+    venue.mirror().apply(9, 0, encode_plain([FAIR, Sequence(0, 7)]))
+    with pytest.raises(TapeBreachError, match=f"in entry 9, .*{breach}"):
+        venue.mirror().apply(9, 0, encode_plain([record, Sequence(0, 7)]))
+
+
+@pytest.mark.parametrize(
+    ("forge", "breach"),
+    [
+        (lambda trade: [replace(trade, maker_order_id=2)], "passes order 1"),
+        (lambda trade: [replace(trade, price=100)], "order 1 does not accept the price"),
+        (lambda _: [], "ACME begins to trade while its book is crossed"),
+    ],
+)
+def test_an_uncross_serves_the_shown_orders_in_line_and_at_their_limits(forge, breach):
+    venue = Venue()
+    venue.enter("status ACME auction", *BOOK, "e buy 5 ACME @ 101 id=5")
+    mirror, result = venue.mirror(), venue.enter("status ACME trading")
+    trade, *others = decode_tape(result.tape)
+    with pytest.raises(TapeBreachError, match=breach):
+        mirror.apply(result.log_index, result.timestamp, encode_plain([*forge(trade), *others]))
+
+
+@pytest.mark.parametrize("tape", [b"\xc1", b"\x91\x91\x09", b"\x91\x92\x04\x01", b"\x91\x92\x04\x93\x0d\x01\x01"])
+def test_a_tape_of_a_later_release_or_nonsense_is_no_breach(tape):
+    with pytest.raises(UnreadableTapeError):
+        Venue().mirror().apply(9, 0, tape)
+
+
+def damaged(raw, numbers):
+    """The same values, but for one."""
+    values = whole = decode_plain(raw)
+    while isinstance(values[place := numbers.randrange(len(values))], list) and values[place]:
+        values = values[place]
+    values[place] = numbers.choice([0, 1, 2, 3, 11, -1, 2**62, 2**63 - 1, 2**63, None, True, "ACME", [], [1]])
+    return encode_plain(whole)
+
+
+@pytest.mark.parametrize("seed", seeds(10, quick=2))
+def test_damaged_books_and_tapes_raise_only_the_errors_of_the_tape(seed):
+    numbers, books = Random(seed), None
+    for machine, result in life(seed, 80):
+        for _ in range(5 if books and result.tape else 0):
+            with suppress(TapeError):
+                Mirror(books, 0, 0).apply(result.log_index, result.timestamp, damaged(result.tape, numbers))
+            with suppress(TapeError):
+                mirror = Mirror(damaged(books, numbers), 0, 0)
+                feed = Feed(mirror.exchange, 0, events_kept=1)
+                positions = {symbol: feed.sequence(symbol) for symbol in feed}
+                feed.apply(mirror.apply(result.log_index, result.timestamp, result.tape))
+                assert [*messages(feed, positions)]
+        books = encode_books(machine.exchange)

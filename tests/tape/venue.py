@@ -1,0 +1,29 @@
+"""A state machine with a tape, which takes the lines of the engine's scripts."""
+
+from __future__ import annotations
+
+from raftbook.engine import Entry, Run
+from raftbook.state_machine import StateMachine
+from raftbook.tape.mirror import Mirror
+from raftbook.tape.records import encode_books
+from tests.engine.script_commands import parse_command
+
+SECOND = 1_000_000_000
+ACME = "instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
+
+
+class Venue:
+    def __init__(self, machine: StateMachine | None = None) -> None:
+        self.machine = machine or StateMachine()
+        if machine is None:
+            self.enter("level 5", ACME)
+
+    def enter(self, *lines: str, after_s: int = 0):
+        """The result of an entry with these commands."""
+        exchange = self.machine.exchange
+        run = Run("n1.1", exchange.watermarks.get("n1.1", 0) + 1, tuple(map(parse_command, lines)))
+        return self.machine.apply_entry(self.machine.index + 1, Entry(exchange.time + after_s * SECOND, (run,)))
+
+    def mirror(self) -> Mirror:
+        exchange = self.machine.exchange
+        return Mirror(encode_books(exchange), self.machine.index, exchange.time)
