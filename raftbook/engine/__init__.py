@@ -52,6 +52,7 @@ Each file imports only files that stand below it:
     state/trail.py              the stops that trail, by their best price
     state/ranks.py              the order of the levels of a side
     state/order.py              one order, its list, the queue at its price, and its account
+    state/recorder.py           the changes of queues for the feeds, and the records of the tape
 
     instrument/calendar.py      a schedule as local time and phases
     instrument/listing.py       the units, assets and fees of an instrument
