@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 DIGEST_SHOWN: Final = 12
 """Characters of a digest in a table; the JSON form has all of them."""
+DIGESTS_HIDDEN: Final = "Digests are shown only to keys for all accounts."
 LONGEST_BAR: Final = 20
 
 # ---------------------------------------------------------------- orders and their events
@@ -413,7 +414,12 @@ def clusters_view(cluster: Json) -> Group:
     from rich.console import Group
 
     clusters = [shard["cluster"] for shard in cluster["shards"]] if "shards" in cluster else [cluster]
-    return Group(*(Group(cluster_table(one), *_fix_lines(one)) for one in clusters if one))
+    return Group(*(Group(cluster_table(one), *_fix_lines(one), *hidden_lines(one)) for one in clusters if one))
+
+
+def hidden_lines(cluster: Json) -> list[str]:
+    """Says why a cluster has no digests, if the key may not see them."""
+    return [DIGESTS_HIDDEN] if cluster.get("digests_hidden") else []
 
 
 def _fix_lines(cluster: Json) -> list[str]:

@@ -17,6 +17,7 @@ from textual.widgets import DataTable, Footer, Sparkline, Static
 
 from cli.commands.operating.cluster import advice
 from cli.display.live_book import FRAME_INTERVAL_S, LiveLadder, live_ladder, node_names
+from cli.display.render import hidden_lines
 from cli.display.tables import (
     ASK_STYLE,
     BID_STYLE,
@@ -247,6 +248,8 @@ class TopApp(App[None]):
             different = f"the digests of {', '.join(self._latest['disagreeing'])} differ; see `raftbook verify`"
             return Text(different, style="bold white on red")
         sentences = [*advice(self._latest["cluster"], {}), *([self._notice] if self._notice else [])]
+        if not sentences:
+            return Text("".join(hidden_lines(self._latest["cluster"])), style=DIM_STYLE)
         return Text("; ".join(sentences), style="yellow")
 
     def _fill(self, selector: str, all_columns: Sequence[Column], rows: Sequence[Json], sorted_by: str = "") -> None:

@@ -659,6 +659,8 @@ class Cluster(TypedDict):
     cluster of this name, or runs twice.
 
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
+
+    `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
     """
 
     name: str
@@ -670,6 +672,7 @@ class Cluster(TypedDict):
     next_vote: NotRequired[str]
     kept_out: NotRequired[dict[str, str]]
     fix_sessions: NotRequired[FixSummary]
+    digests_hidden: NotRequired[bool]
     nodes: list[ClusterNode]
 
 
@@ -681,7 +684,10 @@ class IndexedDigest(TypedDict):
 
 
 class Node(TypedDict):
-    """The status of a node. If its history fails, `history_fault` says why. Otherwise it is None."""
+    """The status of a node. If its history fails, `history_fault` says why. Otherwise it is None.
+
+    `digest` is None unless the key is for all accounts.
+    """
 
     node_id: str
     cluster: str
@@ -693,7 +699,7 @@ class Node(TypedDict):
     last_index: int
     durable_index: int
     base_index: int
-    digest: str
+    digest: str | None
     intake_items: int
     connected_peers: list[str]
     ready: bool

@@ -2,7 +2,7 @@
 
 The chain digest covers every event up to its index. Nodes keep it for the last 10,000 indexes, so nodes can be compared
 under load. The digest of the whole state is compared between nodes that computed it at the same index.
-Histories are compared by checksums of the parts that they share.
+Histories are compared by checksums of the parts that they share. All of this needs a key for all accounts.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class NodeDigests(NamedTuple):
     state_digest: str | None = None
     problem: str | None = None
     problem_code: str | None = None
-    """Such as `unreachable`, or `wrong_cluster` if the node belongs to another cluster."""
+    """Such as `unreachable`, `wrong_cluster` if the node belongs to another cluster, or `forbidden` for the key."""
     kept_out: tuple[str, ...] = ()
     """A sentence for each node that this one refuses, since it belongs to another cluster or runs twice."""
 
@@ -72,9 +72,9 @@ class Verification(NamedTuple):
 
     @property
     def agree(self) -> bool:
-        """True if enough nodes were compared, none differs or is of another cluster, and no history is unfinished."""
-        is_foreign = any(node.problem_code == "wrong_cluster" or node.kept_out for node in self.nodes)
-        return self.has_enough_nodes and not (self.odd or is_foreign or self.odd_histories or self.unfinished_histories)
+        """True if enough nodes were compared, none differs, is kept out or hides its digests, and no history lags."""
+        is_refused = any(node.problem_code in ("wrong_cluster", "forbidden") or node.kept_out for node in self.nodes)
+        return self.has_enough_nodes and not (self.odd or is_refused or self.odd_histories or self.unfinished_histories)
 
 
 class _Digest(msgspec.Struct):

@@ -130,6 +130,15 @@ class Caller:
                 f"key {record.key_id} ({record.name}) is for {accounts}, not for {account}; use a key for that account"
             )
 
+    def check_sees_digests(self) -> None:
+        """Checks that the caller may see digests and checksums. They cover private events, which could be guessed."""
+        self.check_has_key()
+        if not self.sees_all:
+            raise _forbidden(
+                "digests and checksums are shown only to keys for all accounts; an administrator can create one with "
+                "`raftbook account create NAME --role read --accounts '*'`"
+            )
+
     def accounts_for(self, account: str | None) -> tuple[str, ...] | None:
         """The accounts that an answer may have: `account`, or all of the caller's key. None means every account."""
         self.check_has_key()

@@ -24,7 +24,7 @@ def verify(*, access: Access, output: options.Output = None) -> None:
     """Checks that all nodes have the same state and the same history, up to one log index.
 
     The exit code is 1 if a node differs, runs twice or belongs to another cluster, if a history is catching up or lacks
-    what another one has, or if fewer than two nodes of a cluster could be compared.
+    what another one has, or if fewer than two nodes of a cluster could be compared. It needs a key for all accounts.
     """
     verification = talk(access, lambda client: client.verify())
     document = {
@@ -48,6 +48,8 @@ def advice_after(verification: Verification) -> list[str]:
     """What to do about nodes that differ or could not be compared. Pure."""
     if not verification.nodes:
         return ["a gateway has no nodes to compare; run this at a node of each shard"]
+    if forbidden := [node.problem for node in verification.nodes if node.problem_code == "forbidden"]:
+        return [f"not compared: {forbidden[0]}"]
     foreign = [node.node_id for node in verification.nodes if node.problem_code == "wrong_cluster"]
     missing = [node_id for node_id in verification.missing if node_id not in foreign]
     sentences = list({sentence: None for node in verification.nodes for sentence in node.kept_out})

@@ -57,12 +57,16 @@ else:
             NodeStatus,
             later="cluster_id kept_out clock_ahead_s log_time_ahead_s history_fault digest_at state_digest",
             role=Literal["leader", "candidate", "follower", "learner", "observer"],
+            digest=Digest | None,
             cluster_id=str | None,
             kept_out=dict[str, str],
             digest_at=IndexedDigest,
             state_digest=IndexedDigest,
         ),
-        "The status of a node. If its history fails, `history_fault` says why. Otherwise it is None.",
+        """The status of a node. If its history fails, `history_fault` says why. Otherwise it is None.
+
+        `digest` is None unless the key is for all accounts.
+        """,
     )
     Peer = struct_of(
         "Peer",
@@ -124,6 +128,8 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     cluster of this name, or runs twice.
 
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
+
+    `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
     """
 
     name: str
@@ -135,6 +141,7 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     next_vote: str | UnsetType = UNSET
     kept_out: dict[str, str] | UnsetType = UNSET
     fix_sessions: FixSummary | UnsetType = UNSET
+    digests_hidden: bool | UnsetType = UNSET
     nodes: list[Peer]
 
 

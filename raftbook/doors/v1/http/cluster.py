@@ -47,19 +47,20 @@ class ClusterHandlers(Handlers):
         self._service = service
 
     @read_endpoint("/v1/cluster", answers.Cluster, tag=_TAG, is_for_joining=True)
-    async def cluster(self, _: Request, query: Query) -> Answer:
+    async def cluster(self, request: Request, query: Query) -> Answer:
         """The nodes of the cluster as this node sees them, the leader, and whether a majority answers.
 
         `lag` is how many committed entries a node still has to apply. If a node does not answer, its figures are the
-        last ones known, and its `role` is null.
+        last ones known, and its `role` is null. Each `digest` is null unless the key is for all accounts.
         """
         log_index = await settle_read(self._desk, query)
-        peers = self._service.cluster()
+        peers, sees_all = self._service.cluster(), caller_of(request.scope).sees_all
         committed = max((peer.commit_index for peer in peers if peer.commit_index is not None), default=0)
         nodes = [
             {
                 **peer._asdict(),
                 **({} if peer.reachable else {"role": None}),
+                **({} if sees_all else {"digest": None}),
                 "lag": None if peer.applied_index is None else max(0, committed - peer.applied_index),
             }
             for peer in peers
@@ -75,23 +76,30 @@ class ClusterHandlers(Handlers):
             **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
             "kept_out": dict(self._service.foreign_nodes),
             **({"fix_sessions": summary_of(sessions)} if sessions.by_id or self._service.config.fix.enabled else {}),
+            **({} if sees_all else {"digests_hidden": True}),
             "nodes": nodes,
         }
         return Answer(document, log_index)
 
     @read_endpoint("/v1/node", answers.Node, query=(_DIGEST_AT, _STATE_DIGEST), tag=_TAG)
-    async def node(self, _: Request, query: Query) -> Answer:
+    async def node(self, request: Request, query: Query) -> Answer:
         """The status of this node.
 
         You can also ask for digests, by which nodes are compared. `digest_at=INDEX` adds the chain digest at that log
         index. It is null if the node no longer has it, or has not applied that entry yet. `state_digest=true` adds a
         digest of the whole state and its log index. The larger the state, the longer this takes.
+
+        Digests need a key for all accounts. With another key, `digest` is null, and asking for one is `forbidden`.
         """
-        digest_at = query["digest_at"]
+        caller, digest_at = caller_of(request.scope), query["digest_at"]
+        if digest_at is not None or query["state_digest"] in TRUE:
+            caller.check_sees_digests()
         log_index = await settle_read(self._desk, query)
         state = self._service.state
         document = self._service.status()._asdict()
         document |= {"cluster_id": self._service.cluster_id, "kept_out": dict(self._service.foreign_nodes)}
+        if not caller.sees_all:
+            document["digest"] = None
         if digest_at is not None:
             document["digest_at"] = {"index": digest_at, "digest": state.digest_at(digest_at)}
         if query["state_digest"] in TRUE:

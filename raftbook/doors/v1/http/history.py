@@ -235,12 +235,15 @@ class HistoryHandlers(Handlers):
         return Answer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
 
     @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
-    async def history(self, _: Request, query: Query) -> Answer:
+    async def history(self, request: Request, query: Query) -> Answer:
         """How complete the history of this node is.
 
         `checksum_from=INDEX` adds a checksum, by which histories are compared. It is null if the node lacks that log
-        index. It ends before `checksum_to` at a gap, at the end of the history, or after a few million items.
+        index. It ends before `checksum_to` at a gap, at the end of the history, or after a few million items. It needs
+        a key for all accounts.
         """
+        if query["checksum_from"] is not None:
+            caller_of(request.scope).check_sees_digests()
         log_index = await settle_read(self._desk, query)
         history, first, wait_s = self._reads.history, query["checksum_from"], query["wait_s"]
         extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)

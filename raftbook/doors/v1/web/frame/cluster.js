@@ -10,6 +10,7 @@ const DIGITS_SHOWN = 7;
 const COMPARE_INTERVAL_MS = 4_000;
 /** The last comparison of digests is shown for this long while a node does not answer. */
 const STANDS_MS = 10_000;
+const WHY_HIDDEN = "Digests are shown only to keys for all accounts.";
 /** Part of a row, its label on a phone, and the class of its cell. */
 const COLUMNS = [
   ["role", null, "of-role"],
@@ -124,11 +125,17 @@ export class ClusterView {
 
   /**
    * Compares the digests of all nodes at one log index: equal digests mean equal histories. Each node is asked for its own, so
-   * this is for a page that reaches them all.
+   * this is for a page that reaches them all, with a key for all accounts.
    */
   async #compare(cluster) {
     const up = cluster.nodes.filter((member) => member.reachable && member.applied_index !== null);
-    if (up.some(({ id }) => this.#nodes.byId(id) === null) || up.length < 2) {
+    const isHidden = cluster.digests_hidden === true;
+    for (const { parts } of this.#rows.values()) {
+      if (!isHidden && parts.digest.title !== WHY_HIDDEN) continue;
+      setText(parts.digest, isHidden ? "hidden" : "–");
+      parts.digest.title = isHidden ? WHY_HIDDEN : "";
+    }
+    if (isHidden || up.some(({ id }) => this.#nodes.byId(id) === null) || up.length < 2) {
       this.#showAgreement({ state: "unknown" }, `${up.length} of ${cluster.nodes.length} nodes answer`);
       return;
     }
