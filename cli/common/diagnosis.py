@@ -195,3 +195,15 @@ async def _unknown(read: Awaitable[object], reason: Reason) -> str | None:
     except RaftbookError:
         return None  # The user sees the refusal in any case.
     return None
+
+
+def about_settings(different: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """A sentence for each setting that differs between nodes. `different` has its value by node."""
+    sentences = []
+    for name, values in different.items():
+        nodes: dict[str, list[str]] = {}
+        for node_id, value in sorted(values.items()):
+            nodes.setdefault(value, []).append(node_id)
+        found = " and ".join(f"{value} at {', '.join(node_ids)}" for value, node_ids in nodes.items())
+        sentences.append(f"{name} is {found}; give all nodes the same value, and restart those that you change")
+    return sentences

@@ -435,7 +435,8 @@ def verification_table(verification: Verification) -> FittingTable:
     at_index = "no node answered" if index is None else f"at log index {index}"
     agreeing = "all that answer agree" if verification.missing else "all nodes agree"
     differs = verification.odd or verification.odd_histories
-    outcome = agreeing if verification.agree else "THEY DIFFER" if differs else "not compared"
+    failure = "THEY DIFFER" if differs else "THE SETTINGS DIFFER" if verification.different_settings else "not compared"
+    outcome = agreeing if verification.agree else failure
     histories = {history.node_id: {"history": history_text(history)} for history in verification.histories}
     rows = []
     for node in verification.nodes:

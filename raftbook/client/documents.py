@@ -656,7 +656,9 @@ class Cluster(TypedDict):
     The cluster has an `id` from feature level 4 on. The `id` is None until this node has learned it.
 
     `kept_out` lists the nodes that this one has just refused, each with the reason. Such a node belongs to another
-    cluster of this name, or runs twice.
+    cluster of this name, or runs twice, or one of the two has weaker security.
+
+    `different_settings` has each setting that must be the same on all nodes but is not, with its value by node.
 
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 
@@ -671,6 +673,7 @@ class Cluster(TypedDict):
     voters: NotRequired[list[str]]
     next_vote: NotRequired[str]
     kept_out: NotRequired[dict[str, str]]
+    different_settings: NotRequired[dict[str, dict[str, str]]]
     fix_sessions: NotRequired[FixSummary]
     digests_hidden: NotRequired[bool]
     nodes: list[ClusterNode]
@@ -712,6 +715,7 @@ class Node(TypedDict):
     history_fault: NotRequired[str | None]
     cluster_id: NotRequired[str | None]
     kept_out: NotRequired[dict[str, str]]
+    different_settings: NotRequired[dict[str, dict[str, str]]]
     digest_at: NotRequired[IndexedDigest]
     state_digest: NotRequired[IndexedDigest]
 

@@ -39,7 +39,9 @@ class NodeDigests(NamedTuple):
     problem_code: str | None = None
     """Such as `unreachable`, `wrong_cluster` if the node belongs to another cluster, or `forbidden` for the key."""
     kept_out: tuple[str, ...] = ()
-    """A sentence for each node that this one refuses, since it belongs to another cluster or runs twice."""
+    """A sentence for each node that this one refuses, such as a node of another cluster or with weaker security."""
+    different_settings: dict[str, dict[str, str]] | None = None
+    """The settings that differ among this node and its peers, each with its value by node. None if it did not tell."""
 
 
 class Verification(NamedTuple):
@@ -66,6 +68,15 @@ class Verification(NamedTuple):
         return unfinished(self.histories)
 
     @property
+    def different_settings(self) -> dict[str, dict[str, str]]:
+        """The settings that must be the same on all nodes but are not, each with its value by node."""
+        found: dict[str, dict[str, str]] = {}
+        for node in self.nodes:
+            for name, values in (node.different_settings or {}).items():
+                found.setdefault(name, {}).update(values)
+        return found
+
+    @property
     def has_enough_nodes(self) -> bool:
         """True if at least two nodes were compared. In a cluster of one node, one is enough."""
         return len(self.nodes) - len(self.missing) >= min(2, max(1, len(self.nodes)))
@@ -74,7 +85,8 @@ class Verification(NamedTuple):
     def agree(self) -> bool:
         """True if enough nodes were compared, none differs, is kept out or hides its digests, and no history lags."""
         is_refused = any(node.problem_code in ("wrong_cluster", "forbidden") or node.kept_out for node in self.nodes)
-        return self.has_enough_nodes and not (self.odd or is_refused or self.odd_histories or self.unfinished_histories)
+        differs = self.odd or self.odd_histories or self.different_settings
+        return self.has_enough_nodes and not (differs or is_refused or self.unfinished_histories)
 
 
 class _Digest(msgspec.Struct):
@@ -87,6 +99,7 @@ class _Node(msgspec.Struct):
     digest_at: _Digest | None = None
     state_digest: _Digest | None = None
     kept_out: dict[str, str] = {}
+    different_settings: dict[str, dict[str, str]] | None = None
 
 
 class Client(Reader, Protocol):
@@ -182,4 +195,5 @@ async def _ask(node_id: str, client: Client, index: int | None = None) -> NodeDi
         state.digest if state is not None else None,
         f"no longer holds the digest at index {index}" if index is not None and chain is None else None,
         kept_out=tuple(node.kept_out.values()),
+        different_settings=node.different_settings,
     )

@@ -280,6 +280,10 @@ class SecurityConfig(Struct, frozen=True, kw_only=True):
     require_client_certificates: bool = False
     require_keys: bool = False
 
+    # A node that requires one of the two keeps out nodes that do not. With `true`, it lets them in. Set it only while
+    # you [change them node by node](../operating/security.md#settings-that-all-nodes-share).
+    allow_weaker_nodes: bool = False
+
     # A master secret, with which trading programs for Binance can sign with HMAC-SHA256. All nodes need the same file.
     # `openssl rand -hex 32` creates one. Whoever can read it can sign for all accounts.
     hmac_master_file: Annotated[str | None, Meta(description="a path", examples=["certs/hmac.key"])] = None

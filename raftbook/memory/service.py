@@ -44,7 +44,8 @@ class MemoryService:
     voters = (NODE.id,)
     cluster_id = "0" * 32
     earlier_cluster_ids = ()
-    foreign_nodes: Mapping[str, str] = MappingProxyType({})
+    kept_out: Mapping[str, str] = MappingProxyType({})
+    different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
     next_vote = ""
     stale_since = None
     draining = storage_full = False

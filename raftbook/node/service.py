@@ -25,6 +25,7 @@ from structlog import get_logger
 from raftbook import __version__
 from raftbook.binary_format.orders import Submission
 from raftbook.config.cluster import Config
+from raftbook.config.shared_settings import DURABILITY
 from raftbook.engine import is_compiled
 from raftbook.errors import (
     BusyError,
@@ -79,6 +80,7 @@ from raftbook.replication.network.messages import (
     Release,
     SnapshotChunk,
 )
+from raftbook.replication.network.settings import differences
 from raftbook.replication.network.transport import TcpPeerTransport
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
@@ -300,9 +302,17 @@ class NodeService:
         return () if self._folder.binding is None else self._folder.binding.earlier_ids
 
     @property
-    def foreign_nodes(self) -> Mapping[str, str]:
-        """The nodes of other clusters of this name that this one has met lately, each with a sentence that says so."""
-        return self._transport.foreign
+    def kept_out(self) -> Mapping[str, str]:
+        """The nodes that this one has refused lately, or that have refused it, each with the reason."""
+        return self._transport.kept_out
+
+    @property
+    def different_settings(self) -> dict[str, dict[str, str]]:
+        """The shared settings that differ among this node and those connected to it, each with its value by node."""
+        settings = {node_id: dict(values) for node_id, values in self._transport.settings.items()}
+        for node_id in settings.keys() - self._member.raft.voters:
+            settings[node_id].pop(DURABILITY, None)
+        return differences(settings)
 
     @property
     def voters(self) -> tuple[str, ...]:
@@ -751,7 +761,7 @@ class NodeService:
             # The loop stands still for the fork, and often while memory is shared.
             self._pulse.work()
         try:
-            for node_id in self.foreign_nodes:
+            for node_id in self._transport.foreign:
                 self._member.kept_out(node_id)
             self._member.report()
             self._tell_differences()

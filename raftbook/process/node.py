@@ -17,6 +17,7 @@ from structlog import get_logger
 
 from raftbook.config.checks import check_founding_admin, other_than_configured
 from raftbook.config.cluster import Config
+from raftbook.config.shared_settings import shared_settings
 from raftbook.errors import ConfigError, RaftbookError
 from raftbook.listening import ListenAddress
 from raftbook.logs import configure_logs, traceback_of
@@ -140,6 +141,7 @@ def transport_of(
         tls=TlsContexts(tls.accepting_peers, tls.dialling_peers) if tls is not None else None,
         listener=listener,
         feature_level=lambda: service.feature_level,
+        settings=shared_settings(config),
     )
 
 

@@ -340,6 +340,7 @@ class LocalCluster:
                 (status["applied_index"], status["digest"]) if status is not None else None
                 for status in statuses.values()
             }
+            assert all(state is None or state[1] for state in states), "`read_key` must be for all accounts"
             return states.pop() if len(states) == 1 else None
 
         return await self.wait_until(equal, deadline_s=deadline_s, awaited="equal indexes and digests on all nodes")

@@ -136,6 +136,8 @@ async def test_a_key_for_no_account_shows_the_market_and_asks_for_no_other(guard
         await use_key(page, format_key(KEYS["viewer"]))
         await expect(page.locator("#tab-balances")).to_be_visible()
         await expect(page.locator("#key-dialog")).to_be_hidden()
+        await expect(page.locator("#node-rows .digest").first).to_have_text("hidden")
+        await expect(page.locator("#agreement-text")).to_contain_text("nodes answer")
     finally:
         await context.close()
 

@@ -43,6 +43,8 @@ class Peers:
         self.connected: tuple[str, ...] = ()
         self.sent: list[tuple[str, Message]] = []
         self.foreign: dict[str, str] = {}
+        self.kept_out = self.foreign
+        self.settings: dict[str, dict[str, str]] = {}
 
     def send(self, peer: str, message: Message) -> bool:
         self.sent.append((peer, message))

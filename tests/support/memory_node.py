@@ -106,6 +106,8 @@ class _Transport:
         self._cluster, self._node_id = cluster, node_id
         self.connected: tuple[str, ...] = ()
         self.foreign: dict[str, str] = {}
+        self.kept_out = self.foreign
+        self.settings: dict[str, dict[str, str]] = {}
 
     def send(self, peer: str, message) -> bool:
         if peer in self.connected:

@@ -196,6 +196,7 @@ class SystemCluster(PreparedCluster):
             if len(states) < len(self.node_ids) or len(set(states)) > 1:
                 return None
             applied_index, last_index, digest, intake_items = states[0]
+            assert digest is not None, "`read_key` must be for all accounts"
             return (applied_index, digest) if applied_index == last_index and intake_items == 0 else None
 
         return await self.wait_until(at_rest, deadline_s=DEADLINE_S, awaited="equal states and empty intakes")

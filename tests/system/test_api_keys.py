@@ -18,8 +18,9 @@ from raftbook.vocabulary.types import Role
 from tests.support.api_keys import headers_for, key_of, public_key_of
 from tests.support.prepared_processes import run_prepared
 from tests.support.sample_orders import order
-from tests.system.raftbook_command import environment
+from tests.system.raftbook_command import environment, raftbook
 from tests.system.system_cluster import DEADLINE_S
+from tests.system.test_restore import wait_for_log as wait_for_words
 
 if TYPE_CHECKING:
     from tests.system.system_cluster import SystemCluster
@@ -29,8 +30,7 @@ if TYPE_CHECKING:
 OPERATOR = key_of(Role.ADMIN, "operator1")
 MONITOR = key_of(Role.READ, "monitor01")
 FOUNDING_KEYS = tuple(
-    CreateKey(key.key_id, key.key_id, key.role, ("*",) if key.role is Role.ADMIN else (), public_key_of(key))
-    for key in (OPERATOR, MONITOR)
+    CreateKey(key.key_id, key.key_id, key.role, ("*",), public_key_of(key)) for key in (OPERATOR, MONITOR)
 )
 COMPACTING = LimitsConfig(snapshot_entries=20, log_retain_entries=0)
 
@@ -153,3 +153,34 @@ def test_a_cluster_that_requires_keys_and_founds_none_does_not_start(make_cluste
     cluster.start()
     assert cluster._wait("n1", DEADLINE_S) == 1
     assert "raftbook account create NAME --role admin --offline" in cluster.log_path("n1").read_text()
+
+
+async def test_a_node_without_keys_is_kept_out_and_a_node_with_another_ranking_is_named(make_cluster):
+    cluster = make_cluster(security=SecurityConfig(require_keys=True))
+    cluster.config = msgspec.structs.replace(cluster.config, keys=FOUNDING_KEYS)
+    cluster.read_key = format_key(MONITOR)
+
+    def operator(*arguments: str):
+        access = {"RAFTBOOK_URL": cluster.url("n1"), "RAFTBOOK_API_KEY": format_key(OPERATOR)}
+        return raftbook(*arguments, "-o", "table", folder=cluster.folder, variables=access)
+
+    cluster.node_environments["n3"] = {"RAFTBOOK_SECURITY_REQUIRE_KEYS": "false"}
+    cluster.start()
+    await cluster.wait_for_leader_among("n1", "n2")
+    reason = "node n1 keeps node n3 out, because [security] require_keys is true at n1 and false at n3"
+    await wait_for_words(cluster, "n1", reason)
+    await wait_for_words(cluster, "n3", "keeps node n3 out")
+    assert reason in operator("cluster", "status").stderr
+    async with RaftbookClient(cluster.url("n3")) as stranger:
+        assert (await stranger.node())["applied_index"] == 0
+
+    cluster.kill("n3")
+    cluster.node_environments["n3"] = {"RAFTBOOK_RANKING_ENABLED": "true"}
+    cluster.start("n3")
+    await cluster.wait_for_role("n3", "follower")
+    difference = "[ranking] enabled is false at n1, n2 and true at n3"
+    assert difference in operator("cluster", "status").stderr
+    verified = operator("verify")
+    assert (verified.returncode, difference in verified.stderr) == (1, True)
+    assert "THE SETTINGS DIFFER" in verified.stdout
+    assert "A node sees and can do everything" in operator("cluster", "token").stdout

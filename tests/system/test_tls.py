@@ -31,6 +31,7 @@ from raftbook.replication.network.messages import (
     ClusterNotice,
     Hello,
     Refusal,
+    Settings,
     decode_handshake,
     encode,
 )
@@ -126,7 +127,7 @@ async def heard(
 
 
 def hello(node_id: str, cluster: str = "system") -> bytes:
-    messages = (Hello(PROTOCOL_VERSION, cluster, node_id, 1, True, 7), ClusterNotice())
+    messages = (Hello(PROTOCOL_VERSION, cluster, node_id, 1, True, 7), ClusterNotice(), Settings())
     return b"".join(encode_frame(HANDSHAKE_EPOCH, encode(message)) for message in messages)
 
 

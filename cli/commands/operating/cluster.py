@@ -10,7 +10,7 @@ import typer
 
 from cli.common import options
 from cli.common.access import Access, talk
-from cli.common.diagnosis import no_quorum, reasons_of_absence, what_helps, why_no_quorum
+from cli.common.diagnosis import about_settings, no_quorum, reasons_of_absence, what_helps, why_no_quorum
 from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result
 from cli.display.render import clusters_view, history_text
@@ -87,7 +87,7 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
             for sentence in (advice(shard["cluster"], {}) if shard["cluster"] else [shard["problem"]])
         ]
     kept_out = cluster.get("kept_out", {})
-    sentences = list(kept_out.values())
+    sentences = [*kept_out.values(), *about_settings(cluster.get("different_settings", {}))]
     if not cluster["quorum"]:
         is_alone = not kept_out and sum(node["reachable"] for node in cluster["nodes"]) == 1
         return [*sentences, no_quorum(cluster, reasons), *([HAVE_MOVED] if is_alone else [])]
@@ -203,11 +203,15 @@ def add_node(
 @cluster_app.command()
 @options.grouped
 def token(*, access: Access, output: options.Output = None) -> None:
-    """Creates a token with which one machine can join a cluster that requires keys. It is valid for an hour."""
+    """Creates a token with which one machine can join a cluster that requires keys. It is valid for an hour.
+
+    A node sees and can do everything, so guard the token like an admin key. Participants get an API key, and run
+    `raftbook instance start`.
+    """
     import secrets
     import time
 
-    from cli.commands.operating.joining import read_authority
+    from cli.commands.operating.joining import NODE_IS_TRUSTED, read_authority
     from raftbook.security.join_tokens import VALID_S, create_token
     from raftbook.security.signing import parse_key
     from raftbook.vocabulary.types import Role
@@ -227,7 +231,7 @@ def token(*, access: Access, output: options.Output = None) -> None:
     url = access.url.partition(",")[0]
     told = (
         "Run this on the new machine within an hour. It works once:\n\n"
-        f"    RAFTBOOK_API_KEY={made} raftbook node join {url}"
+        f"    RAFTBOOK_API_KEY={made} raftbook node join {url}\n\n{NODE_IS_TRUSTED}"
     )
     print_result({"token": made, "valid_until": valid_until_s * 1_000_000_000, "url": url}, output, lambda _: told)
 

@@ -48,6 +48,10 @@ FIRST_PEER_PORT: Final = 7101
 FIRST_API_PORT: Final = 8101
 PORTS_TRIED: Final = 1000
 READ_WAIT_S: Final = 5.0
+NODE_IS_TRUSTED: Final = (
+    "A node sees and can do everything, like an administrator. Do not give one to a participant.\n"
+    "Participants get an API key, and run `raftbook instance start`."
+)
 
 
 class Wish(NamedTuple):

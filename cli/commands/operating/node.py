@@ -110,8 +110,10 @@ def join(
 
     The node gets the whole order book and takes orders, but it has no vote until you promote it. With the --id of a
     node that is gone, this machine takes its place.
+
+    A node sees and can do everything, like an administrator. Participants run `raftbook instance start` instead.
     """
-    from cli.commands.operating.joining import Wish, first_contact, join_cluster
+    from cli.commands.operating.joining import NODE_IS_TRUSTED, Wish, first_contact, join_cluster
     from raftbook.process.node import require_assertions, run
 
     require_assertions()
@@ -128,7 +130,7 @@ def join(
         promote = f"raftbook cluster promote {node.node_id} --url {url}"
         told = (
             f"{node.node_id} belongs to cluster {config.cluster.name}. Open {url}/, or press Ctrl-C to stop it.\n"
-            f"Start it again:\n  {again}"
+            f"{NODE_IS_TRUSTED}\nStart it again:\n  {again}"
         )
         if config.node(node.node_id).joins:
             where = ", where you have an admin key" if config.security.require_keys else ""

@@ -8,6 +8,7 @@ import typer
 
 from cli.common import options
 from cli.common.access import Access, talk
+from cli.common.diagnosis import about_settings
 from cli.display.errors import ExitCode, tell
 from cli.display.output import print_result
 from cli.display.render import verification_table
@@ -23,8 +24,9 @@ app = typer.Typer()
 def verify(*, access: Access, output: options.Output = None) -> None:
     """Checks that all nodes have the same state and the same history, up to one log index.
 
-    The exit code is 1 if a node differs, runs twice or belongs to another cluster, if a history is catching up or lacks
-    what another one has, or if fewer than two nodes of a cluster could be compared. It needs a key for all accounts.
+    The exit code is 1 if a node differs, is kept out or has other settings than the rest, if a history is catching up
+    or lacks what another one has, or if fewer than two nodes of a cluster could be compared. It needs a key for all
+    accounts.
     """
     verification = talk(access, lambda client: client.verify())
     document = {
@@ -36,6 +38,7 @@ def verify(*, access: Access, output: options.Output = None) -> None:
         "histories": [{**one._asdict(), "complete_from": one.complete_from} for one in verification.histories],
         "odd_histories": verification.odd_histories,
         "unfinished_histories": verification.unfinished_histories,
+        "different_settings": verification.different_settings,
     }
     print_result(document, output, lambda _: verification_table(verification))
     for sentence in advice_after(verification):
@@ -53,6 +56,7 @@ def advice_after(verification: Verification) -> list[str]:
     foreign = [node.node_id for node in verification.nodes if node.problem_code == "wrong_cluster"]
     missing = [node_id for node_id in verification.missing if node_id not in foreign]
     sentences = list({sentence: None for node in verification.nodes for sentence in node.kept_out})
+    sentences += about_settings(verification.different_settings)
     if foreign:
         sentences.append(
             f"not compared: {', '.join(foreign)}; a node of another cluster answers at this address, so correct "

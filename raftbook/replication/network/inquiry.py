@@ -15,10 +15,12 @@ from raftbook.replication.network.messages import (
     CLUSTER_ID_VERSION,
     OLDEST_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
+    SETTINGS_VERSION,
     ClusterNotice,
     Handshake,
     Hello,
     Refusal,
+    Settings,
     decode_handshake,
     encode,
 )
@@ -53,6 +55,8 @@ def inquire(asker: Identity, peer: str, address: Address, tls: ssl.SSLContext | 
 def _greet(connection: socket.socket, hello: Hello) -> Greeting:
     has_notice = hello.protocol_version >= CLUSTER_ID_VERSION
     messages: list[Handshake] = [hello, ClusterNotice()] if has_notice else [hello]
+    if hello.protocol_version >= SETTINGS_VERSION:
+        messages.append(Settings())
     connection.sendall(b"".join(encode_frame(HANDSHAKE_EPOCH, encode(message)) for message in messages))
     frames = FrameDecoder(epoch=HANDSHAKE_EPOCH, max_payload_size_bytes=_LIMITS.max_handshake_size_bytes)
 

@@ -19,7 +19,7 @@ from msgspec import Meta
 from raftbook.errors import ProtocolError
 from raftbook.vocabulary.cbor import decode_item, encode_item
 
-PROTOCOL_VERSION: Final = 8
+PROTOCOL_VERSION: Final = 9
 """The newest version that this release speaks. Raise it with every change of a message or of the frame.
 
 | version | adds |
@@ -29,6 +29,7 @@ PROTOCOL_VERSION: Final = 8
 | 6 | `Release` |
 | 7 | `HistoryRequest`, `HistoryPage` |
 | 8 | `ClusterNotice`, also after each `Hello`; `LogReminder` |
+| 9 | `Settings`, after the `ClusterNotice` of the handshake |
 """
 
 OLDEST_PROTOCOL_VERSION: Final = 4
@@ -41,6 +42,9 @@ WALL_CLOCK_VERSION: Final = 5
 RELEASE_VERSION: Final = 6
 HISTORY_VERSION: Final = 7
 CLUSTER_ID_VERSION: Final = 8
+SETTINGS_VERSION: Final = 9
+SETTINGS_LEVEL: Final = 5
+"""Every release that knows this feature level tells its settings."""
 
 CLUSTER_ID_PATTERN: Final = r"^[0-9a-f]{32}\Z"
 MOST_EARLIER_IDS: Final = 16
@@ -53,6 +57,7 @@ ClusterId = Annotated[str, Meta(pattern=CLUSTER_ID_PATTERN)]
 Origin = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"^[A-Za-z0-9._:\-]+\Z")]
 Digest = Annotated[bytes, Meta(min_length=32, max_length=32)]
 HexDigest = Annotated[str, Meta(max_length=64, pattern=r"^([0-9a-f]{64})?\Z")]
+SettingText = Annotated[str, Meta(pattern=r"^[ -~]{1,64}\Z")]
 Role = Literal["leader", "follower", "candidate", "learner", "observer"]
 
 
@@ -263,7 +268,13 @@ class LogReminder(_Array, frozen=True, tag=19):
     commit_index: Natural
 
 
-Handshake = Hello | ClusterNotice | Refusal
+class Settings(_Array, frozen=True, tag=20):
+    """The sender's settings that must be the same on all nodes, each as a name and a value (settings.py)."""
+
+    values: Annotated[tuple[tuple[SettingText, SettingText], ...], Meta(max_length=24)] = ()
+
+
+Handshake = Hello | ClusterNotice | Settings | Refusal
 Message = (
     AppendEntries
     | AppendReply

@@ -5,8 +5,9 @@ pair, and no ties. Peers may come and go (`set_peers`). A fault of a peer or of 
 more than that: it is logged, and made anew.
 
     dialling end                        accepting end
-    Hello, ClusterNotice      ──▶       checks them; on a fault answers Refusal and closes
-    checks them               ◀──       Hello, ClusterNotice; closes if the clusters differ
+    Hello, ClusterNotice,     ──▶       checks them; on a fault answers Refusal and closes
+    Settings
+    checks them               ◀──       the same three; closes if the clusters differ, or one has weaker security
     keep-alive with the       ──▶       established
     epoch of that Hello
     established
@@ -62,14 +63,18 @@ from raftbook.replication.network.messages import (
     OLDEST_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
     RELEASE_VERSION,
+    SETTINGS_LEVEL,
+    SETTINGS_VERSION,
     ClusterNotice,
     Hello,
     Message,
     Refusal,
+    Settings,
     decode,
     decode_handshake,
     encode,
 )
+from raftbook.replication.network.settings import why_weaker
 
 _MEBIBYTE: Final = 2**20
 
@@ -103,6 +108,7 @@ class State(Enum):
     CONNECTING = "connecting"
     HELLO_EXPECTED = "hello expected"
     NOTICE_EXPECTED = "notice expected"
+    SETTINGS_EXPECTED = "settings expected"
     CONFIRMATION_EXPECTED = "confirmation expected"
     ESTABLISHED = "established"
     CLOSED = "closed"
@@ -132,6 +138,9 @@ class PeerConnection(asyncio.Protocol):
         self.source = ""
         """Address of the other end, without the port."""
         self.hello: Hello | None = None
+        self.notice: ClusterNotice | None = None
+        self.settings: dict[str, str] = {}
+        """Those of the other end. An older release tells none."""
         self.state = State.CONNECTING
         self.close_reason = ""
         self.ended: Final = asyncio.Event()
@@ -257,10 +266,16 @@ class PeerConnection(asyncio.Protocol):
                 self.hello = message
                 self.state = State.NOTICE_EXPECTED
                 if not CLUSTER_ID_VERSION <= message.protocol_version <= PROTOCOL_VERSION:
-                    self._greeted(message, None)
+                    self._greeted()
             elif self.state is State.NOTICE_EXPECTED and isinstance(message, ClusterNotice):
                 assert self.hello is not None
-                self._greeted(self.hello, message)
+                self.notice = message
+                self.state = State.SETTINGS_EXPECTED
+                if self.hello.protocol_version < SETTINGS_VERSION:
+                    self._greeted()
+            elif self.state is State.SETTINGS_EXPECTED and isinstance(message, Settings):
+                self.settings = dict(message.values)
+                self._greeted()
             else:
                 raise ProtocolError(f"received a {type(message).__name__} at the wrong place of the handshake")
 
@@ -269,15 +284,19 @@ class PeerConnection(asyncio.Protocol):
         self._write(HANDSHAKE_EPOCH, encode(self._owner.own_hello(self._epoch, protocol_version)))
         if protocol_version >= CLUSTER_ID_VERSION:
             self._write(HANDSHAKE_EPOCH, encode(self._owner.notice()))
+        if protocol_version >= SETTINGS_VERSION:
+            self._write(HANDSHAKE_EPOCH, encode(Settings(tuple(self._owner.own_settings.items()))))
 
-    def _greeted(self, hello: Hello, notice: ClusterNotice | None) -> None:
+    def _greeted(self) -> None:
+        hello, notice = self.hello, self.notice
+        assert hello is not None
         reason = self._owner.refusal_reason(self, hello)
-        foreign = None if reason is not None else self._owner.why_foreign(hello, notice)
-        if foreign is not None and notice is not None and self.dialled is None:
+        apart = None if reason is not None else self._owner.why_kept_out(hello, notice, self.settings)
+        if apart is not None and notice is not None and self.dialled is None:
             # So the other end finds the same.
             self._greet(hello.protocol_version)
-            self.drain_and_close(f"refused: {foreign}")
-        elif reason := reason or foreign:
+            self.drain_and_close(f"refused: {apart}")
+        elif reason := reason or apart:
             self._write(HANDSHAKE_EPOCH if self.dialled is None else hello.epoch, encode(Refusal(reason[:500])))
             self.drain_and_close(f"refused: {reason}")
         elif self.dialled is None:
@@ -354,7 +373,7 @@ _random: Final = secrets.SystemRandom()
 
 _STRANGER_LOG_INTERVAL_S: Final = 1.0
 _LISTEN_BACKLOG: Final = 1024
-_FOREIGN_KEPT_S: Final = 3.0
+_REFUSED_KEPT_S: Final = 3.0
 """Longer than a node takes to dial again."""
 _FAULTS_KEPT: Final = 4
 
@@ -371,6 +390,14 @@ class TlsContexts(NamedTuple):
     dialling: ssl.SSLContext
 
 
+class _Refused(NamedTuple):
+    """Why and when a node was kept out."""
+
+    reason: str
+    at_s: float
+    is_foreign: bool
+
+
 class TcpPeerTransport:
     """The PeerTransport (messages.py) between processes.
 
@@ -379,7 +406,7 @@ class TcpPeerTransport:
     connected, messages, disconnected. `peers` are those of the configuration; after `set_peers` they may also be about
     nodes that are no peers. A ProtocolError that `on_message` raises ends that connection; any other exception goes to
     the loop's exception handler, where the node halts. `listener` is a socket that is bound to `listen_address`
-    already, where the node has one.
+    already, where the node has one. `settings` are those that all nodes must share.
     """
 
     def __init__(
@@ -399,6 +426,7 @@ class TcpPeerTransport:
         listener: socket.socket | None = None,
         feature_level: Callable[[], int] = lambda: 1,
         notice: Callable[[], ClusterNotice] = ClusterNotice,
+        settings: Mapping[str, str] | None = None,
     ) -> None:
         assert node_id not in peers, "peers are the other nodes"
         self._node_id = node_id
@@ -412,8 +440,9 @@ class TcpPeerTransport:
         self._fresh = fresh
         self._feature_level = feature_level
         self.notice = notice
-        self._foreign: dict[str, tuple[str, float]] = {}
-        """By node of another cluster, the oldest first: why it was kept out, and when."""
+        self.own_settings: Final = settings or {}
+        self._refused: dict[str, _Refused] = {}
+        """By node, the oldest first."""
         self._on_connected = on_connected
         self._on_disconnected = on_disconnected
         self.on_message = on_message
@@ -482,10 +511,20 @@ class TcpPeerTransport:
         return self._acceptor.port
 
     @property
+    def kept_out(self) -> dict[str, str]:
+        """The nodes that were kept out lately, and why: they are `foreign`, or one end has weaker security."""
+        since_s = self._loop.time() - _REFUSED_KEPT_S
+        return {node: refused.reason for node, refused in self._refused.items() if refused.at_s >= since_s}
+
+    @property
     def foreign(self) -> dict[str, str]:
-        """The nodes with a log that were kept out lately, and why: they belong to another cluster, or run twice."""
-        since_s = self._loop.time() - _FOREIGN_KEPT_S
-        return {node: reason for node, (reason, met_at_s) in self._foreign.items() if met_at_s >= since_s}
+        """The nodes of `kept_out` that have the log of another cluster, or run twice."""
+        return {node: reason for node, reason in self.kept_out.items() if self._refused[node].is_foreign}
+
+    @property
+    def settings(self) -> dict[str, Mapping[str, str]]:
+        """The settings of this node and of those that are connected, by node."""
+        return {self._node_id: self.own_settings, **{peer: self._established[peer].settings for peer in self.connected}}
 
     def send(self, peer: str, message: Message) -> bool:
         connection = self._established.get(peer)
@@ -669,6 +708,12 @@ class TcpPeerTransport:
                 f"node {other} runs a release without feature levels, but the cluster has level {level}: install the "
                 "release of the other nodes there"
             )
+        if hello.protocol_version < SETTINGS_VERSION and level >= SETTINGS_LEVEL:
+            # It would stop at that level anyway. Until then it could enter commands, with any settings.
+            return (
+                f"node {other} runs a release that does not know feature level {level} of the cluster: install the "
+                "release of the other nodes there"
+            )
         if other == own:
             return (
                 f"both ends of the connection are node {own}: give every node its own id and peer address, and start "
@@ -692,23 +737,26 @@ class TcpPeerTransport:
                 f"node {other} runs twice, and {own} talks only to the process that started last (at "
                 f"{connected.source}), not to the other one (at {connection.source}): stop one of them"
             )
-            self._keep_out(other, reason)
+            self._keep_out(other, reason, is_foreign=True)
             return reason
         return None
 
-    def why_foreign(self, hello: Hello, notice: ClusterNotice | None) -> str | None:
-        """Why a node that has passed `refusal_reason` belongs to another cluster; None if nothing says so."""
-        reason = why_apart(self._node_id, self.notice(), hello.node_id, notice)
-        has_log = not hello.fresh if notice is None else notice.commit_index > 0
-        if reason is not None and has_log:
-            self._keep_out(hello.node_id, reason)
+    def why_kept_out(self, hello: Hello, notice: ClusterNotice | None, settings: Mapping[str, str]) -> str | None:
+        """Why this node and one that has passed `refusal_reason` stay apart; None if they may connect."""
+        other = hello.node_id
+        if reason := why_apart(self._node_id, self.notice(), other, notice):
+            has_log = not hello.fresh if notice is None else notice.commit_index > 0
+            if has_log:
+                self._keep_out(other, reason, is_foreign=True)
+        elif reason := why_weaker(self._node_id, self.own_settings, other, settings):
+            self._keep_out(other, reason, is_foreign=False)
         return reason
 
-    def _keep_out(self, peer: str, reason: str) -> None:
-        self._foreign.pop(peer, None)
-        self._foreign[peer] = (reason, self._loop.time())
-        if len(self._foreign) > self._limits.max_unknown_nodes:
-            del self._foreign[next(iter(self._foreign))]
+    def _keep_out(self, peer: str, reason: str, *, is_foreign: bool) -> None:
+        self._refused.pop(peer, None)
+        self._refused[peer] = _Refused(reason, self._loop.time(), is_foreign)
+        if len(self._refused) > self._limits.max_unknown_nodes:
+            del self._refused[next(iter(self._refused))]
 
     def connection_established(self, connection: PeerConnection, hello: Hello) -> None:
         peer = hello.node_id
@@ -724,7 +772,7 @@ class TcpPeerTransport:
         self._established[peer] = connection
         self.connection_changed()
         self._faults.pop(peer, None)
-        self._foreign.pop(peer, None)
+        self._refused.pop(peer, None)
         self._log.info(
             "peer_connected", peer=peer, start=hello.start, fresh=hello.fresh, dialled=bool(connection.dialled)
         )

@@ -26,6 +26,7 @@ from raftbook.replication.network.messages import (
     RawRunMessage,
     Refusal,
     Release,
+    Settings,
     SnapshotChunk,
     SnapshotReply,
     TermNotice,
@@ -89,6 +90,7 @@ MESSAGES = st.one_of(
 HANDSHAKES = st.one_of(
     st.builds(Hello, NATURALS, st.text(min_size=1, max_size=64), NODE_IDS, NATURALS, st.booleans(), POSITIVES),
     st.builds(Refusal, st.text(max_size=500)),
+    st.builds(Settings, st.lists(st.tuples(NODE_IDS, NODE_IDS), max_size=3).map(tuple)),
 )
 
 
@@ -111,8 +113,8 @@ def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
 
 
 def test_tags_are_part_of_the_protocol() -> None:
-    tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message))]
-    assert tags == list(range(1, 20))
+    tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
+    assert tags == list(range(1, 21))
 
 
 @given(st.binary(max_size=200))

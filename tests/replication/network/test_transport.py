@@ -21,12 +21,14 @@ from raftbook.replication.network.messages import (
     OLDEST_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
     RELEASE_VERSION,
+    SETTINGS_VERSION,
     AppendEntries,
     Binding,
     ClusterNotice,
     Hello,
     Message,
     Refusal,
+    Settings,
     TermNotice,
     decode,
     decode_handshake,
@@ -73,6 +75,7 @@ class Node:
         cluster: str = CLUSTER,
         start: int = 1,
         notice: ClusterNotice | None = None,
+        settings: dict[str, str] | None = None,
         limits: TransportLimits | None = None,
         on_message: Callable[[str, Message], None] | None = None,
     ) -> None:
@@ -92,6 +95,7 @@ class Node:
             on_message=lambda peer, message: self.on_message(peer, message),  # noqa: PLW0108 (tests replace it)
             limits=limits,
             notice=lambda: notice or ClusterNotice(),
+            settings=settings,
         )
 
     def _connected(self, peer: str, hello: Hello) -> None:
@@ -145,8 +149,10 @@ class Stranger:
         }
         hello = Hello(**(fields | changes))  # type: ignore[arg-type]
         self.write(encode(hello), epoch=HANDSHAKE_EPOCH)
-        if hello.protocol_version == CLUSTER_ID_VERSION:
+        if hello.protocol_version in (CLUSTER_ID_VERSION, SETTINGS_VERSION):
             self.write(encode(ClusterNotice()), epoch=HANDSHAKE_EPOCH)
+        if hello.protocol_version == SETTINGS_VERSION:
+            self.write(encode(Settings()), epoch=HANDSHAKE_EPOCH)
 
     async def next_payload(self) -> bytes | None:
         """The next payload, None at the end of the stream."""
@@ -172,8 +178,10 @@ class Stranger:
         assert payload is not None
         hello = decode_handshake(payload)
         assert isinstance(hello, Hello)
-        if hello.protocol_version == CLUSTER_ID_VERSION:
+        if hello.protocol_version >= CLUSTER_ID_VERSION:
             assert isinstance(decode_handshake(await self.next_payload()), ClusterNotice)
+        if hello.protocol_version >= SETTINGS_VERSION:
+            assert isinstance(decode_handshake(await self.next_payload()), Settings)
         self.hello = hello
         self.peer_epoch = hello.epoch
         self.frames.expect(epoch=PEER_EPOCH, max_payload_size_bytes=2**24)

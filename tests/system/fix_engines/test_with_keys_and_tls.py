@@ -30,7 +30,7 @@ def cluster(tmp_path_factory):
     files = {"ca_file": "ca.pem", "certificate_file": "{id}.pem", "key_file": "{id}.key"}
     security = SecurityConfig(require_keys=True, **{key: str(folder / "certs" / name) for key, name in files.items()})
     with SystemCluster(folder, security=security) as made:
-        keys = creation_of(OPERATOR, "*"), creation_of(MONITOR), creation_of(TRADER, "alice", "bob", "carol")
+        keys = creation_of(OPERATOR, "*"), creation_of(MONITOR, "*"), creation_of(TRADER, "alice", "bob", "carol")
         made.config, made.read_key = replace(made.config, keys=keys), format_key(MONITOR)
         made.enable_fix()
         yield made

@@ -55,11 +55,13 @@ else:
         "Node",
         _status_fields(
             NodeStatus,
-            later="cluster_id kept_out clock_ahead_s log_time_ahead_s history_fault digest_at state_digest",
+            later="cluster_id kept_out different_settings clock_ahead_s log_time_ahead_s history_fault digest_at "
+            "state_digest",
             role=Literal["leader", "candidate", "follower", "learner", "observer"],
             digest=Digest | None,
             cluster_id=str | None,
             kept_out=dict[str, str],
+            different_settings=dict[str, dict[str, str]],
             digest_at=IndexedDigest,
             state_digest=IndexedDigest,
         ),
@@ -125,7 +127,9 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     The cluster has an `id` from feature level 4 on. The `id` is None until this node has learned it.
 
     `kept_out` lists the nodes that this one has just refused, each with the reason. Such a node belongs to another
-    cluster of this name, or runs twice.
+    cluster of this name, or runs twice, or one of the two has weaker security.
+
+    `different_settings` has each setting that must be the same on all nodes but is not, with its value by node.
 
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 
@@ -140,6 +144,7 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     voters: list[str] | UnsetType = UNSET
     next_vote: str | UnsetType = UNSET
     kept_out: dict[str, str] | UnsetType = UNSET
+    different_settings: dict[str, dict[str, str]] | UnsetType = UNSET
     fix_sessions: FixSummary | UnsetType = UNSET
     digests_hidden: bool | UnsetType = UNSET
     nodes: list[Peer]

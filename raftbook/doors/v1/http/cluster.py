@@ -74,7 +74,7 @@ class ClusterHandlers(Handlers):
             "feature_level": self._service.state.exchange.feature_level,
             "voters": self._service.voters,
             **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
-            "kept_out": dict(self._service.foreign_nodes),
+            **self._conflicts(),
             **({"fix_sessions": summary_of(sessions)} if sessions.by_id or self._service.config.fix.enabled else {}),
             **({} if sees_all else {"digests_hidden": True}),
             "nodes": nodes,
@@ -97,7 +97,7 @@ class ClusterHandlers(Handlers):
         log_index = await settle_read(self._desk, query)
         state = self._service.state
         document = self._service.status()._asdict()
-        document |= {"cluster_id": self._service.cluster_id, "kept_out": dict(self._service.foreign_nodes)}
+        document |= {"cluster_id": self._service.cluster_id, **self._conflicts()}
         if not caller.sees_all:
             document["digest"] = None
         if digest_at is not None:
@@ -106,6 +106,10 @@ class ClusterHandlers(Handlers):
             index, digest = await self._service.state_digest()
             document["state_digest"] = {"index": index, "digest": digest}
         return Answer(document, log_index)
+
+    def _conflicts(self) -> dict[str, object]:
+        service = self._service
+        return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}
 
     @read_endpoint("/v1/keys", list[documents.ApiKey], role=Role.ADMIN, tag="API keys")
     async def list_keys(self, _: Request, query: Query) -> Answer:
