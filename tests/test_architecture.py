@@ -40,8 +40,7 @@ PURE = {
     "raftbook.feed": ("msgspec",),
     "raftbook.doors.fix.protocol": ("librt", "mypy_extensions"),
     "raftbook.security.signing": ("cryptography",),
-    "raftbook.notary.notes": ("cryptography",),
-    "raftbook.notary.voters": (),
+    "raftbook.notary": ("cryptography",),
     "raftbook.sharding.shard_map": ("msgspec",),
 }
 """The code without I/O, and the libraries that it may import. All other code is free, but for what is banned below."""
@@ -234,7 +233,7 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
         if within(name, ["raftbook.doors"])
         and within(imported, ["raftbook.node", "raftbook.member", "raftbook.desk.service"])
     }
-    assert reaching <= {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers"}
+    assert reaching <= {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.signed.notes"}
 
 
 def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():

@@ -186,10 +186,10 @@ def _one_of_words(words: list[str], parser: Callable[[str], Any]) -> dict[str, A
     return {"parser": parser, "metavar": "|".join(words), "autocompletion": complete}
 
 
-def _output_of(*formats: OutputFormat) -> Any:
+def _output_of(*formats: OutputFormat, default: str = "table on a terminal, otherwise json") -> Any:
     words = [member.value for member in formats]
     settings = _one_of_words(words, lambda value: OutputFormat(one_of(words)(value)))
-    return typer.Option("--output", "-o", help="Default: table on a terminal, otherwise json.", **settings)
+    return typer.Option("--output", "-o", help=f"Default: {default}.", **settings)
 
 
 # ---------------------------------------------------------------- parsers
@@ -307,6 +307,9 @@ def seconds(value: str | float) -> float:
 Output = Annotated[OutputFormat | None, _output_of(OutputFormat.TABLE, OutputFormat.JSON)]
 OutputOrCsv = Annotated[OutputFormat | None, _output_of(*OutputFormat)]
 """For commands whose answer is a list."""
+OutputOfNote = Annotated[
+    OutputFormat | None, _output_of(OutputFormat.TABLE, OutputFormat.JSON, default="the text itself, also in a pipe")
+]
 ValidFor = Annotated[
     float | None,
     duration(

@@ -429,6 +429,8 @@ class SyncClient(Blocking[RaftbookClient]):
     cluster = blocking(RaftbookClient.cluster)
     node = blocking(RaftbookClient.node)
     verify = blocking(RaftbookClient.verify)
+    voters = blocking(RaftbookClient.voters)
+    signed = blocking(RaftbookClient.signed)
     fix_sessions = blocking(RaftbookClient.fix_sessions)
     end_fix_session = blocking(RaftbookClient.end_fix_session)
     reset_fix_session = blocking(RaftbookClient.reset_fix_session)

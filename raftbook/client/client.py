@@ -34,9 +34,11 @@ from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
+from raftbook.client.transport.signatures import Collector
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
-from raftbook.errors import ConfigError, ProblemError
+from raftbook.errors import ConfigError, NoQuorumError, ProblemError
+from raftbook.notary.voters import Voters
 from raftbook.security.tls import client_context
 from raftbook.vocabulary.commands import AddInstrument
 
@@ -781,6 +783,37 @@ class RaftbookClient:
     async def verify(self) -> Verification:
         """Checks that all nodes hold the same state and the same history, up to one log index."""
         return await verify(self)
+
+    # ---------------------------------------------------------------- what the voters sign
+
+    async def voters(self, trusted: str | Voters | None = None) -> str:
+        """Returns the list of the voters and their keys, signed by a majority of them.
+
+        `trusted` is an earlier list. Then a majority of its voters must sign too.
+
+        Raises:
+            NoQuorumError: no majority has signed. It may do so later.
+            VotersChangedError: too few of the trusted voters are left.
+            WrongClusterError: the trusted list belongs to another cluster.
+            ProblemError: the nodes refuse, such as with `feature_not_enabled`.
+        """
+        earlier = None if trusted is None else Voters.parse(trusted)
+        await self.cluster()
+        return (await Collector(self._http, self.urls, self._timeout_s).voters(earlier)).format()
+
+    async def signed(self, path: str, parameters: Mapping[str, str], voters: str | Voters) -> str:
+        """Asks all nodes for a signed note, and returns the text that a majority of `voters` has signed.
+
+        The note has only valid signatures of these voters. Raises ProblemError if a majority refuses with the same
+        code, and otherwise NoQuorumError if no majority signs the same text.
+        """
+        listed = Voters.parse(voters)
+        await self._learn_cluster()
+        try:
+            return (await Collector(self._http, self.urls, self._timeout_s).signed(path, parameters, listed)).format()
+        except NoQuorumError:
+            self._nodes.move_on(self.url)  # The voters may have changed. The next call asks for their addresses.
+            raise
 
     # ---------------------------------------------------------------- FIX sessions
 

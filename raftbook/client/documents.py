@@ -891,6 +891,8 @@ class Event(TypedDict, total=False):
     added_at: int
     removed_at: int
     invitation: str
+    signing_key: str
+    voters_version: int
     asset: str
     decimals: int
     op: str

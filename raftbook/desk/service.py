@@ -11,6 +11,7 @@ from raftbook.binary_format.orders import Submission
 from raftbook.desk.reads import Reads
 from raftbook.node.known_nodes import KnownNodes
 from raftbook.node.status import NodeStatus, PeerStatus
+from raftbook.notary.notes import Signer
 from raftbook.vocabulary.commands import Command, SessionStep
 from raftbook.vocabulary.execution import Report
 
@@ -45,6 +46,8 @@ class Node(Service, Protocol):
 
     @property
     def node_id(self) -> str: ...
+    @property
+    def signer(self) -> Signer: ...
     @property
     def nodes(self) -> KnownNodes: ...
     @property

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
 from raftbook.engine.money_invariants import broken, broken_by, check_money, require
-from raftbook.engine.nodes import addresses_of
+from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
 from raftbook.engine.state.order import Order, Tail, entered_in, number_in
@@ -53,6 +53,7 @@ from raftbook.vocabulary.types import (
     MOST_NODES,
     MOST_VOTERS,
     SECOND_NS,
+    SIGNING_LEVEL,
     SPENT_INVITATIONS_LEVEL,
     TRANSFER_LIMIT_LEVEL,
     VENUE_LEVEL,
@@ -666,6 +667,9 @@ def _check_nodes(state: State) -> None:
     require(sum(node.is_voter for node in nodes.values()) <= MOST_VOTERS, "a bounded number of voters")
     addresses = addresses_of(nodes.values())
     require(len(dict.fromkeys(addresses)) == len(addresses), "every address belongs to one node")
+    keys = signing_keys_of(nodes.values())
+    require(len(dict.fromkeys(keys)) == len(keys), "every signing key belongs to one node")
+    require(state.feature_level >= SIGNING_LEVEL or not keys, "signing keys need their feature level")
     for node_id, node in nodes.items():
         name = f"node {node_id}"
         require(node.node_id == node_id, f"{name}: is found under its id")

@@ -31,17 +31,23 @@ _TOO_MANY_INVITATIONS: Final = "too many nodes have joined and were removed with
 
 def add_node(state: State, command: AddNode) -> None:
     """A node that belongs to the cluster gets these addresses. One that was removed is added anew. O(nodes)."""
-    node_id, peer_address, api_address, is_voter, invitation, _ = command
+    node_id, peer_address, api_address, is_voter, invitation, _, signing_key = command
     known = state.nodes.get(node_id)
-    if known is None or known.removed_at is not None:
+    if known is not None and known.removed_at is None:
+        node = known._replace(peer_address=peer_address, api_address=api_address, is_voter=known.is_voter or is_voter)
+        node = node._replace(signing_key=signing_key or known.signing_key)
+    elif signing_key is None:
         node = NodeRecord(node_id, peer_address, api_address, is_voter, state.journal.log_index, None, invitation)
     else:
-        node = known._replace(peer_address=peer_address, api_address=api_address, is_voter=known.is_voter or is_voter)
+        state.refuse(Reason.UNKNOWN_NODE)  # It was removed while its key was on the way, and must not come back.
+        return
     others = [other for other in state.nodes.values() if other.node_id != node_id]
     removed = [other for other in others if other.removed_at is not None]
     taken = addresses_of(others)
     if peer_address == api_address or peer_address in taken or api_address in taken:
         state.refuse(Reason.NODE_EXISTS, "give the node a peer address and an API address that no other node has")
+    elif signing_key in signing_keys_of(others):
+        state.refuse(Reason.NODE_EXISTS, "another node has this signing key")
     elif invitation is not None and node.invitation != invitation:
         state.refuse(Reason.NODE_EXISTS, "a node of this id belongs to the cluster; choose another id")
     elif invitation is not None and any(other.invitation == invitation for other in others):
@@ -63,13 +69,12 @@ def add_node(state: State, command: AddNode) -> None:
 
 def _add(state: State, node: NodeRecord, replaced: NodeRecord | None) -> None:
     """`replaced` is the removed node whose record makes room for this one."""
-    if replaced is not None:
-        if not _remember_invitation(state, replaced.invitation):
-            state.refuse(Reason.TOO_MANY_NODES, _TOO_MANY_INVITATIONS)
-            return
-        if replaced.node_id != node.node_id:
-            state.nodes = {other.node_id: other for other in state.nodes.values() if other is not replaced}
+    if replaced is not None and not _remember_invitation(state, replaced.invitation):
+        state.refuse(Reason.TOO_MANY_NODES, _TOO_MANY_INVITATIONS)
+        return
     _keep(state, NODE_ADDED, node)
+    if replaced is not None:
+        state.nodes = {other.node_id: other for other in state.nodes.values() if other is not replaced}
 
 
 def _remember_invitation(state: State, invitation: str | None) -> bool:
@@ -103,7 +108,7 @@ def remove_node(state: State, command: RemoveNode) -> None:
     if node is None:
         state.refuse(Reason.UNKNOWN_NODE)
     elif node.removed_at is not None:
-        state.journal.changed(NODE_REMOVED, node)
+        state.journal.changed(NODE_REMOVED, node.row())
     elif node.is_voter and _voter_count(state.nodes.values()) == 1:
         state.refuse(Reason.LAST_VOTER, "nobody could execute commands any more; promote another node first")
     else:
@@ -111,8 +116,29 @@ def remove_node(state: State, command: RemoveNode) -> None:
 
 
 def _keep(state: State, kind: int, node: NodeRecord) -> None:
-    state.nodes = {**state.nodes, node.node_id: node}
-    state.journal.changed(kind, node)
+    """Stores the node with the version of the list of voters. A list without any key is never signed, and gets none."""
+    nodes = {**state.nodes, node.node_id: node}
+    version, voters = voters_version(state.nodes.values()), keys_of_voters(nodes.values())
+    if voters != keys_of_voters(state.nodes.values()) and any(voters.values()):
+        version += 1
+    node = nodes[node.node_id] = node._replace(voters_version=version or None)
+    state.nodes = nodes
+    state.journal.changed(kind, node.row())
+
+
+def keys_of_voters(nodes: Iterable[NodeRecord]) -> dict[str, str | None]:
+    """The list of voters: the signing key of each voter by its id, or None if it has not entered one."""
+    return {node.node_id: node.signing_key for node in nodes if node.is_voter}
+
+
+def voters_version(nodes: Iterable[NodeRecord]) -> int:
+    """The version of the list of voters. The node that changed last has it."""
+    return max([node.voters_version or 0 for node in nodes], default=0)
+
+
+def signing_keys_of(nodes: Iterable[NodeRecord]) -> list[str]:
+    """The signing keys of those that belong to the cluster."""
+    return [node.signing_key for node in nodes if node.removed_at is None and node.signing_key is not None]
 
 
 def addresses_of(nodes: Iterable[NodeRecord]) -> list[str]:

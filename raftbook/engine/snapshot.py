@@ -104,7 +104,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         closed_rows,
         [_refused_order_to_list(refused) for refused in state.refused_orders],
         plain((keys.most_keys, [*keys.records.values()])) if has_keys else None,
-        plain([*state.nodes.values()]) if has_nodes else None,
+        plain([node.row() for node in state.nodes.values()]) if has_nodes else None,
         plain(_money_of(state, sessions)),
         plain([*state.old_invitations.items()]) if state.old_invitations or has_sessions else None,
         [sessions.last_id, rows_of_sessions(sessions)] if has_sessions else None,

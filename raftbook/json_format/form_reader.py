@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from raftbook.errors import InvalidCommandError
 from raftbook.json_format.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
-from raftbook.json_format.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form
+from raftbook.json_format.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form, fields_in_json
 from raftbook.vocabulary.commands import (
     COMMANDS,
     NO_QUANTITY,
@@ -22,7 +22,7 @@ from raftbook.vocabulary.commands import (
     NewOrder,
     Uncross,
 )
-from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind, fields_of
+from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     MOST_LIST_ORDERS,
@@ -50,7 +50,7 @@ class _FormReader:
         self.command = command = COMMANDS[str(form.__struct_config__.tag)]
         self.is_order = command is NewOrder
         self.names_order = "order_id" in command._fields
-        declared = fields_of(command)
+        declared = fields_in_json(command)
         self.fields = [
             FieldReader(
                 field.name,
@@ -221,6 +221,7 @@ def _complete(command: type[Command], values: list[Any]) -> None:
         values[3] = (ALL_ACCOUNTS,) if values[2] is Role.ADMIN else ()
     elif command is AddNode:
         values[3] = values[3] or False
+        values.append(None)  # The signing key.
 
 
 def _admitted(command: Command, conditions: Conditions, admit: Admit | None) -> Command:

@@ -141,10 +141,15 @@ SYMBOL: Final = next(field for field in fields_of(NewOrder) if field.name == "sy
 _FormT = TypeVar("_FormT", bound=Form)
 
 
+def fields_in_json(command: type[Command]) -> tuple[Field, ...]:
+    """The fields that a client may give. Only a node enters its signing key."""
+    return tuple(field for field in fields_of(command) if field.name != "signing_key")
+
+
 def form_of(op: str, base: type[_FormT]) -> type[_FormT]:
     """The form of this kind of command, with the fields of `base` besides its own."""
     command = COMMANDS[op]
-    fields = fields_of(command)
+    fields = fields_in_json(command)
     if command in (CancelOrder, ReplaceOrder):
         # JSON may have the symbol too. If the order has another one, the node refuses the command.
         fields = (*fields, SYMBOL._replace(is_optional=True))

@@ -22,6 +22,7 @@ from raftbook.errors import (
 )
 from raftbook.file_names import REBUILT_NAME
 from raftbook.maintenance.inquiries import ask_nodes, may_have_log
+from raftbook.member.signing_key import copy_key
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node.known_nodes import KeptNodes, founders_of, known_nodes
 from raftbook.offline.node_folder import refuse_backup
@@ -76,10 +77,11 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
         # It is room and nothing else, and the new folder needs it.
         disk.reserve(0)
         folder.rename(aside)
-        with closing(FileDisk(folder)) as new:
+        with closing(FileDisk(folder)) as new, closing(FileDisk(aside)) as old:
             new.create(REBUILT_NAME)
             new.append(REBUILT_NAME, f"`raftbook node rebuild` moved the earlier files to {aside.name}\n".encode())
             new.sync_directory()
+            copy_key(old, new, node_id)  # So the published list of voters stays valid.
     except OSError as error:
         raise StorageError(
             f"cannot move {folder} aside: {error.strerror}; check that you may write to its parent folder"

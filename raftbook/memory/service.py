@@ -21,6 +21,7 @@ from raftbook.node.feed_keeper import FeedKeeper
 from raftbook.node.known_nodes import known_nodes
 from raftbook.node.publisher import Publisher
 from raftbook.node.status import NodeStatus, PeerStatus
+from raftbook.notary.notes import KEY_BYTES, Signer
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode, SessionStep
@@ -43,6 +44,8 @@ class MemoryService:
     origin = f"{NODE.id}.1"
     voters = (NODE.id,)
     cluster_id = "0" * 32
+    signer = Signer(NODE.id, bytes(KEY_BYTES))
+    """Its key is no secret, so that runs are repeatable."""
     earlier_cluster_ids = ()
     kept_out: Mapping[str, str] = MappingProxyType({})
     different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
@@ -62,7 +65,8 @@ class MemoryService:
         self._feed_keeper = FeedKeeper(lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call())
         self._is_applying = False
         founding = config.founding_commands_at(start_ns)
-        self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), *founding], CONFIGURATION_ORIGIN)
+        key = NODE.to_command()._replace(signing_key=self.signer.logged_key)
+        self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), key, *founding], CONFIGURATION_ORIGIN)
         self.nodes = known_nodes(self.config, NODE.id, self.state.exchange.nodes)
 
     # The log.

@@ -115,7 +115,8 @@ class KeptNodes(NamedTuple):
             disk.remove(_NEW_FILE_NAME)
         try:
             disk.create(_NEW_FILE_NAME)
-            disk.append(_NEW_FILE_NAME, msgspec.json.encode((self.log_index, [*self.nodes.values()])))
+            rows = [node.row() for node in self.nodes.values()]
+            disk.append(_NEW_FILE_NAME, msgspec.json.encode((self.log_index, rows)))
         except StorageFullError:
             return
         disk.sync(_NEW_FILE_NAME)

@@ -45,6 +45,7 @@ from raftbook.intake import IntakeLimits
 from raftbook.member.digest_comparison import Difference
 from raftbook.member.member import REPORT_S, HeardReport, Member, MemberSettings
 from raftbook.member.releases import check_level
+from raftbook.member.signing_key import signer_of
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.node.event_log import (
     ClockLog,
@@ -91,7 +92,7 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.records import NodeRecord
-from raftbook.vocabulary.types import NEWEST_LEVEL, TradingStatus
+from raftbook.vocabulary.types import NEWEST_LEVEL, SIGNING_LEVEL, TradingStatus
 
 _log = get_logger()
 
@@ -130,6 +131,7 @@ class NodeService:
         """`clock` gives monotonic seconds. It is not the loop's, because that of uvloop has only milliseconds."""
         self.config = config
         self.node_id = node_id
+        self.signer = signer_of(folder.disk, node_id)
         self.draining = False
         self.clock = clock
         self._new_history = new_history
@@ -162,8 +164,8 @@ class NodeService:
         self._started_at = float("inf")
         self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else config.raft.founding_wait_s)
         self._has_joined = False
-        self._tells_addresses_at = 0.0
-        """When this node next makes sure that the log has its addresses. It does so once after each start."""
+        self._tells_addresses_at = self._tells_key_at = 0.0
+        """When this node next makes sure that the log has its addresses (once after each start), and its key."""
         self._told_differences: set[Difference] = set()
         self._step_scheduled = False
         self._waking: asyncio.TimerHandle | None = None
@@ -687,6 +689,8 @@ class NodeService:
             else:
                 self._writer.kick()
             self._leadership_log.observe(raft)
+            if self._reports < REPORTS_UNTIL_ADDED:
+                self._tell_key()  # A new node does not wait for its next report: it should sign as soon as it is ready.
             if is_more_to_do:
                 self._schedule_step()
             due_at = member.due_at
@@ -757,6 +761,7 @@ class NodeService:
         self._history_supply.review()
         self._connect_to_peers()
         self._tell_addresses()
+        self._tell_key()
         if self._snapshots.writer.is_busy or self._member.snapshot_due() is not None:
             # The loop stands still for the fork, and often while memory is shared.
             self._pulse.work()
@@ -825,6 +830,28 @@ class NodeService:
         )
         with contextlib.suppress(BusyError, StorageFullError):
             member.submit([AddNode(own.id, own.peer_address, own.api_address)])
+
+    def _tell_key(self) -> None:
+        """Enters the public half of this node's signing key, whenever the log has another one or none."""
+        member, key = self._member, self.signer.logged_key
+        exchange = member.state.exchange
+        record = exchange.nodes.get(self.node_id)
+        if record is None or record.removed_at is not None or record.signing_key == key:
+            return
+        # The command repeats the addresses in the log. It must not undo a move that is on its way.
+        own = self.config.node(self.node_id)
+        has_moved = (record.peer_address, record.api_address) != (own.peer_address, own.api_address)
+        is_due = self.clock() >= self._tells_key_at and not (has_moved and self._tells_addresses_at < float("inf"))
+        if is_due and exchange.feature_level >= SIGNING_LEVEL and member.is_ready and not member.raft.is_behind:
+            self._tells_key_at = self.clock() + TELL_ADDRESSES_AGAIN_S
+            if record.signing_key is not None:
+                _log.warning(
+                    "this node has a new signing key, so the list of voters may change",
+                    fix="publish the output of `raftbook cluster voters`, and keep the old list for old receipts",
+                )
+            with contextlib.suppress(BusyError, StorageFullError):
+                member.submit([AddNode(self.node_id, record.peer_address, record.api_address, signing_key=key)])
+            self._schedule_step()
 
     def _keep_nodes(self) -> None:
         """For the next start, if the exchange has others than those that are kept."""

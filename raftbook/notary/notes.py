@@ -11,7 +11,7 @@ the public key. It only says which key to try.
 from __future__ import annotations
 
 import re
-from base64 import b64decode, b64encode
+from base64 import b64decode, b64encode, urlsafe_b64decode, urlsafe_b64encode
 from hashlib import sha256
 from typing import Final, NamedTuple
 
@@ -86,6 +86,11 @@ class Verifier(NamedTuple):
                 return verifier
         raise InvalidNoteError(f"{text[:100]!r} is not the verifier key of an Ed25519 key; expected NAME+ID+KEY")
 
+    @classmethod
+    def of_node(cls, node_id: str, signing_key: str) -> Verifier:
+        """Returns the verifier of a node. `signing_key` is its public key as the log has it."""
+        return cls(node_id, urlsafe_b64decode(signing_key + "="))
+
     @property
     def key_id(self) -> bytes:
         return sha256(self.name.encode() + b"\n" + _ED25519 + self.public_key).digest()[:_KEY_ID_BYTES]
@@ -112,13 +117,15 @@ class Verifier(NamedTuple):
 class Signer:
     """A private key with its name. The same text always gets the same signature."""
 
-    __slots__ = ("_key", "verifier")
+    __slots__ = ("_key", "logged_key", "verifier")
 
     def __init__(self, name: str, private_key: bytes) -> None:
         """`private_key` is 32 random bytes."""
         assert re.fullmatch(_NAME, name), "a name has no spaces and no plus"
         self._key = Ed25519PrivateKey.from_private_bytes(private_key)
         self.verifier = Verifier(name, self._key.public_key().public_bytes_raw())
+        self.logged_key = urlsafe_b64encode(self.verifier.public_key).decode().rstrip("=")
+        """The public key as the log has it, in the field `signing_key` of a node."""
 
     def sign(self, text: str) -> Note:
         assert text.endswith("\n"), "the text of a note ends with a newline"

@@ -53,11 +53,13 @@ class Voters:
             raise InvalidNoteError(f"the list has {len(self.names)} voters; a cluster has 1 to {MOST_VOTERS}")
 
     @classmethod
-    def parse(cls, data: str | bytes) -> Voters:
+    def parse(cls, data: str | bytes | Voters) -> Voters:
         """Reads a list that the caller trusts, with or without signatures. Raises InvalidNoteError.
 
         The signatures are not checked: whoever can change the list can also sign it with the new keys.
         """
+        if isinstance(data, Voters):
+            return data
         text = decoded(data)
         return cls.of_text(Note.parse(text).text if "\n\n—" in text else text.rstrip("\n") + "\n")
 

@@ -2,7 +2,7 @@
 
 A backup has the log segments, snapshots, `nodes.json` and `history/` of the node, and the manifest `backup.json`. The
 manifest is created first, empty and as `backup.unfinished`. It gets its content and its name last. So a folder with
-`backup.json` is a whole backup, also after a crash.
+`backup.json` is a whole backup, also after a crash. The node's `signing.key` is left out.
 
 **One moment.** A read transaction fixes the state of the history. Then the log is opened (node_folder.py).
 The history gets only entries of the log, and a snapshot waits for the history. So the history nearly always ends

@@ -16,8 +16,10 @@ from raftbook.file_names import HISTORY_PATH
 from raftbook.history.selection import items_of
 from raftbook.history.store import Store
 from raftbook.member.member import CONFIGURATION_ORIGIN
+from raftbook.member.signing_key import signer_of
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.network.binding import new_cluster_id
+from raftbook.replication.storage.disk import FileDisk
 from raftbook.sandbox.market.past import earliest, past
 from raftbook.sandbox.market.traders import Traders
 from raftbook.sandbox.plan import Plan
@@ -38,6 +40,9 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     state = StateMachine()
     exchange = state.exchange
     founding = [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in config.nodes), *config.founding_commands]
+    for node in config.nodes:  # So a reset keeps the list of voters.
+        with closing(FileDisk(config.node_folder(node.id, folder), "os")) as disk:
+            founding.append(node.to_command()._replace(signing_key=signer_of(disk, node.id).logged_key))
     results = [_accepted(_apply(state, earliest(now), founding))]
     results.append(_accepted(_apply(state, earliest(now), Traders(plan.values, plan.seed).opening(exchange))))
     # Nobody asks for the orders of the past, and each reset would have to load them. The same limit holds for the

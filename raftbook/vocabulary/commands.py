@@ -59,6 +59,7 @@ from raftbook.vocabulary.fields import (
 )
 from raftbook.vocabulary.types import (
     NEWEST_LEVEL,
+    SIGNING_LEVEL,
     AccountStatus,
     EventKind,
     FeeAsset,
@@ -319,6 +320,8 @@ class AddNode(NamedTuple):
     is_voter: bool = False
     invitation: Invitation | None = None
     not_after: Time | None = None
+    signing_key: PublicKey | None = None
+    """The public key of the node's signatures. Only the node itself enters it, so no door reads this field."""
 
 
 class PromoteNode(NamedTuple):
@@ -576,6 +579,7 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},
     ReplaceOrder: {6: 1, 9: 1},
     AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4},
+    AddNode: {6: 1, 7: SIGNING_LEVEL},
 }
 """The numbers of fields that a command may have, each with the first feature level that allows it.
 

@@ -27,7 +27,7 @@ from raftbook.vocabulary.events import (
     SessionReport,
     Trade,
 )
-from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.records import Instrument, NodeRecord
 from raftbook.vocabulary.types import EventKind, Reason
 
 if TYPE_CHECKING:
@@ -297,6 +297,8 @@ def _plain(event: Event) -> list[object]:
             fields[place] = without_unset(msgspec.structs.astuple(value), 0)
         elif isinstance(value, Instrument):
             fields[place] = without_unset(value, 0)
+        elif isinstance(value, NodeRecord):
+            fields[place] = value.row()
         elif isinstance(value, NewList):
             fields[place] = [COMMAND_CLASSES.index(NewList), *with_short_orders(value)]
         elif isinstance(value, Command):

@@ -163,6 +163,7 @@ class NodeRecord(NamedTuple):
 
     `added_at` and `removed_at` are log indexes. `removed_at` is None while the node belongs to the cluster. The nodes
     of a new cluster have the same `added_at`. `invitation` is the one with which it was added, if there was one.
+    `voters_version` is the version that the list of voters had when this record last changed.
     """
 
     node_id: NodeId
@@ -172,6 +173,12 @@ class NodeRecord(NamedTuple):
     added_at: Index
     removed_at: Index | None = None
     invitation: Invitation | None = None
+    signing_key: PublicKey | None = None
+    voters_version: Count | None = None
+
+    def row(self) -> tuple[object, ...]:
+        """Returns the fields for events and files. The last two are left out until a voter has a signing key."""
+        return self[:-2] if self.signing_key is None and self.voters_version is None else self[:]
 
 
 class AssetRecord(NamedTuple):

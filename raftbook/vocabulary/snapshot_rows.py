@@ -120,7 +120,8 @@ else:
     _SINCE_MONEY = len(Instrument._fields) - Instrument._fields.index("base_asset")
     InstrumentRow = _tuple_row(Instrument, _SINCE_MONEY, taker_fee=_TakerFee | None)
     IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
-    KeyRow, NodeRow, AccountRow, ScheduleRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord, Schedule))
+    KeyRow, AccountRow, ScheduleRow = map(_tuple_row, (KeyRecord, AccountRecord, Schedule))
+    NodeRow = _tuple_row(NodeRecord, 2)
     _SessionFields, _Name = _tuple_row(SessionRecord), _checked(fields.ClientOrderId)
 
 

@@ -121,6 +121,9 @@ VENUE_LEVEL: Final = 4
 TAPE_LEVEL: Final = 5
 """From this feature level on, the exchange writes the tape: the public part of each entry."""
 
+SIGNING_LEVEL: Final = 5
+"""From this feature level on, nodes enter their signing keys, and sign receipts and the list of voters."""
+
 PAYOUTS_PER_ENTRY: Final = 1_000
 """An entry pays at most so many holders of settled contracts, so that other instruments trade on meanwhile."""
 

@@ -16,7 +16,7 @@ from tests.support.server import free_listener, serve, url_of
 
 
 @contextmanager
-def served_node(*commands, entry_takes_s=0, is_upgraded=True):
+def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False):
     """Yields the URL of a node that has ACME, and has executed `commands`.
 
     Later commands are executed `entry_takes_s` of log time after they came in.
@@ -32,6 +32,8 @@ def served_node(*commands, entry_takes_s=0, is_upgraded=True):
                 await client.add_instrument(ACME)
                 for command in commands:
                     await client.submit(command)
+            if signs:
+                service.enter_keys()
             service.entry_takes_ns = entry_takes_s * 10**9
             urls.append(url)
             ready.set()

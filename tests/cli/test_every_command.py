@@ -35,6 +35,7 @@ AT_A_NODE = {
     "verify": (),
     "cluster status": (),
     "cluster upgrade": (),
+    "cluster voters": (),
     "account list": (),
     "fix sessions": (),
     "account create": ("carol", "--role", "trade", "--accounts", "carol"),
@@ -147,7 +148,7 @@ def printed_json(words, arguments, **variables):
 def test_prints_json_at_a_node(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "lines").write_text(LINE)
-    with served_node(*MONEY) as url:
+    with served_node(*MONEY, signs=True) as url:
         for words, arguments in AT_A_NODE.items():
             printed_json(words, arguments, RAFTBOOK_URL=url)
 

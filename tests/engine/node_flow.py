@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode
-from raftbook.vocabulary.types import MOST_NODES, MOST_VOTERS, NEWEST_LEVEL
+from raftbook.vocabulary.types import MOST_NODES, MOST_VOTERS, NEWEST_LEVEL, SIGNING_LEVEL
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -48,7 +48,10 @@ class NodeFlow:
             return PromoteNode(node_id, not_after)
         host = node_id if self.numbers.random() < 0.8 else self.numbers.choice(self.node_ids)
         invitation = f"{int(kind * 1_000):016x}" if kind >= 0.98 else None
-        return AddNode(node_id, f"{host}:7101", f"{node_id}:8101", self.numbers.random() < 0.7, invitation, not_after)
+        has_key = self.highest_level >= SIGNING_LEVEL and 0.5 <= kind < 0.7
+        key = f"{int(kind * 1_000) % 8}".ljust(43, "A") if has_key else None
+        is_voter = self.numbers.random() < 0.7
+        return AddNode(node_id, f"{host}:7101", f"{node_id}:8101", is_voter, invitation, not_after, key)
 
 
 def a_crowd() -> tuple[Command, ...]:

@@ -304,7 +304,10 @@ def _render_session(session: SessionRecord) -> str:
 def _render_node(node: NodeRecord) -> str:
     removed = "" if node.removed_at is None else f", removed at {node.removed_at}"
     voter = " voter" if node.is_voter else ""
-    return f"{node.node_id}{voter} at {node.peer_address} and {node.api_address}, added at {node.added_at}{removed}"
+    key = "" if node.signing_key is None else f", key {node.signing_key.rstrip('A')}"
+    version = "" if node.voters_version is None else f", version {node.voters_version}"
+    addresses = f"{node.peer_address} and {node.api_address}"
+    return f"{node.node_id}{voter} at {addresses}, added at {node.added_at}{removed}{key}{version}"
 
 
 def _limits(instrument: Instrument) -> list[str]:

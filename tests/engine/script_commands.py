@@ -162,7 +162,8 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
             assert voter in ([], ["voter"]), voter
             peer_address, api_address = named.pop("peer", f"{node_id}:1"), named.pop("api", f"{node_id}:2")
             invitation = named.pop("invitation", None)
-            return AddNode(node_id, peer_address, api_address, voter == ["voter"], invitation, not_after)
+            key = named.pop("key").ljust(43, "A") if "key" in named else None
+            return AddNode(node_id, peer_address, api_address, voter == ["voter"], invitation, not_after, key)
         case ["promote", node_id]:
             return PromoteNode(node_id, not_after)
         case ["remove", node_id]:

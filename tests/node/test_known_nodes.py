@@ -36,7 +36,7 @@ def test_on_a_full_disk_the_old_ones_stay():
     assert KeptNodes.read(disk) == new
 
 
-@pytest.mark.parametrize("raw", [b"", b"{}", b'[7,[["n1","127.0.0.1:7101","127.0.0.1:8101",true,1,null,null,"new"]]]'])
+@pytest.mark.parametrize("raw", [b"", b"{}", b'[7,[["n1","n1:7101","n1:8101",true,1,null,null,null,null,"new"]]]'])
 def test_an_empty_file_or_one_of_a_later_release_counts_for_nothing(raw):
     disk = SimulatedDisk()
     disk.create("nodes.json")

@@ -193,6 +193,17 @@ class MemoryNode(NodeService):
         self._step()
         self.cluster_nodes.run()
 
+    def _tell_key(self) -> None:
+        """Only `enter_keys` does this, so that no timer moves the log index of a test."""
+
+    def enter_keys(self) -> None:
+        """All nodes enter their signing keys, as they do soon after their start."""
+        for node in self.cluster_nodes.values():
+            node._tell_addresses()
+            NodeService._tell_key(node)
+            node._schedule_step()
+            self.cluster_nodes.run()
+
     def _exchange_reports(self) -> None:
         for node in self.cluster_nodes.values():
             node._member.report()

@@ -38,7 +38,8 @@ def _free_port() -> int:
 
 def _is_open(service: NodeService) -> bool:
     """With a full disk, it cannot be founded."""
-    return service.ready and (bool(service.state.exchange.watermarks) or service.status().storage_full)
+    has_key = any(node.signing_key for node in service.state.exchange.nodes.values())
+    return service.ready and (has_key or service.status().storage_full)
 
 
 @asynccontextmanager

@@ -11,6 +11,7 @@ import typer
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.diagnosis import about_settings, no_quorum, reasons_of_absence, what_helps, why_no_quorum
+from cli.common.notes import collect, print_note
 from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result
 from cli.display.render import clusters_view, history_text
@@ -167,6 +168,21 @@ def upgrade(*, access: Access, output: options.Output = None) -> None:
 
     report = talk(access, raise_level)
     _show_change(report, output, lambda _: f"The cluster has feature level {report['events'][0]['level']}.")
+
+
+@cluster_app.command()
+@options.grouped
+def voters(*, access: Access, output: options.OutputOfNote = None) -> None:
+    """Prints the list of the voters and their keys, against which anybody can check receipts.
+
+    The operator publishes it. The exit code is 3 if no majority of the voters answers.
+    """
+    from raftbook.notary.voters import Voters
+
+    note = collect(access, lambda client: client.voters())
+    print_note(note, output)
+    if keyless := Voters.parse(note).keyless:
+        tell(f"these voters have no signing key yet: {', '.join(keyless)}; start them, and print the list again")
 
 
 NodeId = Annotated[str, typer.Argument(metavar="ID", help="The id of the node, such as n4.")]

@@ -13,10 +13,11 @@ if TYPE_CHECKING:
     import httpx
 
 COMPLETE_HEADER: Final = "Raftbook-Complete-From"
+_END_OF_NOTE_TEXT: Final = "\n\n— ".encode()
 
 
 class Answer(NamedTuple):
-    """A successful answer: `document` is the decoded body, `url` the node that sent it."""
+    """A successful answer: `document` is the decoded body or a signed note, `url` the node that sent it."""
 
     url: str
     document: object
@@ -37,6 +38,8 @@ class Answer(NamedTuple):
 def answer_of(url: str, status: int, headers: httpx.Headers, content: bytes) -> Answer:
     """Raises ProblemError if the node refused, or if the server is not a raftbook node."""
     if 200 <= status < 300:
+        if headers.get("Content-Type", "").startswith("text/plain") and _END_OF_NOTE_TEXT in content:
+            return Answer(url, content.decode(errors="replace"), headers)
         with contextlib.suppress(msgspec.DecodeError):
             document = msgspec.json.decode(content)
             if isinstance(document, dict | list):

@@ -50,6 +50,10 @@ class Authenticator:
         self._node_ids[url] = node_id
         return True
 
+    def node_at(self, url: str) -> str:
+        """The id of the node that has answered at `url`, or else the URL."""
+        return self._node_ids.get(url, url)
+
     def refused(self, url: str, headers: Mapping[str, str]) -> bool:
         """Handles status 401 from `url`. Returns True if the next request is signed differently and may succeed.
 

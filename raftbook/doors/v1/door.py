@@ -33,6 +33,7 @@ from raftbook.doors.v1.http.openapi import OpenApiHandlers
 from raftbook.doors.v1.http.order_reads import OrderReadHandlers
 from raftbook.doors.v1.page import page_routes
 from raftbook.doors.v1.shards.endpoints import ShardHandlers
+from raftbook.doors.v1.signed.notes import VoterHandlers
 from raftbook.doors.v1.stream.session import Stream
 from raftbook.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.doors.v1.venue.instruments import InstrumentHandlers
@@ -62,6 +63,7 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     endpoints = [
         *command_routes(desk),
         *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),
+        *routes_of(VoterHandlers(desk, service)),
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]

@@ -54,9 +54,16 @@ class NaiveNodes:
         self._records = records
         self.nodes: list[NodeRecord] = []
         self.old_invitations: list[tuple[str, int]] = []
+        self._voters: set[tuple[str, str | None]] = set()
+        self._version = 0
 
     def add(self, command: AddNode) -> None:
         others = [node for node in self.nodes if node.node_id != command.node_id]
+        if command.signing_key is not None:
+            members = [node.node_id for node in self.nodes if node.removed_at is None]
+            refuse_unless(command.node_id in members, Reason.UNKNOWN_NODE)
+            keys = [node.signing_key for node in others if node.removed_at is None]
+            refuse_unless(command.signing_key not in keys, Reason.NODE_EXISTS)
         addresses = [command.peer_address, command.api_address]
         taken = [address for node in others if node.removed_at is None for address in node[1:3]]
         refuse_unless(addresses[0] != addresses[1] and not {*addresses} & {*taken}, Reason.NODE_EXISTS)
@@ -65,6 +72,7 @@ class NaiveNodes:
         if before is not None and before.removed_at is None:
             is_voter = command.is_voter or before.is_voter
             node = node._replace(added_at=before.added_at, is_voter=is_voter, invitation=before.invitation)
+            node = node._replace(signing_key=command.signing_key or before.signing_key)
         if command.invitation is not None:
             invited = {other.invitation for other in others}
             if self._records.feature_level >= 4:
@@ -86,7 +94,15 @@ class NaiveNodes:
                 self._keep_invitation(self.nodes[min(removed)[1]])
                 del self.nodes[min(removed)[1]]
             self.nodes.append(node)
-        self._records.tell(NodeEvent, EventKind.NODE_ADDED, node)
+        self._records.tell(NodeEvent, EventKind.NODE_ADDED, self._with_version(self.nodes.index(node)))
+
+    def _with_version(self, place: int) -> NodeRecord:
+        voters = {(node.node_id, node.signing_key) for node in self.nodes if node.is_voter}
+        if voters != self._voters and any(key is not None for _, key in voters):
+            self._version += 1
+        self._voters = voters
+        self.nodes[place] = self.nodes[place]._replace(voters_version=self._version or None)
+        return self.nodes[place]
 
     def _keep_invitation(self, replaced: NodeRecord) -> None:
         if self._records.feature_level < 4 or replaced.removed_at is None or replaced.invitation is None:
@@ -101,7 +117,7 @@ class NaiveNodes:
         refuse_unless(self.nodes[place].removed_at is None, Reason.UNKNOWN_NODE)
         self._refuse_tenth_voter(command.node_id)
         self.nodes[place] = self.nodes[place]._replace(is_voter=True)
-        self._records.tell(NodeEvent, EventKind.NODE_PROMOTED, self.nodes[place])
+        self._records.tell(NodeEvent, EventKind.NODE_PROMOTED, self._with_version(place))
 
     def remove(self, command: RemoveNode) -> None:
         place = self._place(command)
@@ -109,6 +125,7 @@ class NaiveNodes:
             voters = [node.node_id for node in self.nodes if node.is_voter]
             refuse_unless(voters != [command.node_id], Reason.LAST_VOTER)
             self.nodes[place] = self.nodes[place]._replace(is_voter=False, removed_at=self._records.log_index)
+            self._with_version(place)
         self._records.tell(NodeEvent, EventKind.NODE_REMOVED, self.nodes[place])
 
     def _place(self, command: PromoteNode | RemoveNode) -> int:

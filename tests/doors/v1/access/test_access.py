@@ -74,6 +74,7 @@ NEEDED = {
     "GET /v1/trades": Role.READ,
     "GET /v1/trades/{symbol}": Role.READ,
     "GET /v1/transfers": Role.READ,
+    "GET /v1/voters": Role.READ,
     "DELETE /v1/orders": Role.TRADE,
     "DELETE /v1/orders/by-client-id/{account}/{client_order_id}": Role.TRADE,
     "DELETE /v1/orders/{order_id}": Role.TRADE,

@@ -1,0 +1,35 @@
+"""Commands that print what a majority of the voters has signed."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+import typer
+
+from cli.common.access import Access, talk
+from cli.display.errors import ExitCode, sentence_of, tell
+from cli.display.output import OutputFormat, print_json, write_lines
+from raftbook.errors import NoQuorumError, ProblemError, UnreachableError
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+
+
+def collect(access: Access, conversation: Callable[[RaftbookClient], Awaitable[str]]) -> str:
+    """Returns the signed note of `conversation`. If no majority answers, it exits with code 3."""
+    try:
+        return talk(access, conversation)
+    except (NoQuorumError, UnreachableError, ProblemError) as error:
+        if isinstance(error, ProblemError) and error.status < 500:
+            raise
+        tell(sentence_of(error))
+        raise typer.Exit(ExitCode.OUTCOME_UNKNOWN) from error
+
+
+def print_note(note: str, output: OutputFormat | None) -> None:
+    """Prints the note in UTF-8 in every locale, since other bytes would not be valid."""
+    if output is OutputFormat.JSON:
+        print_json({"note": note})
+    else:
+        write_lines(note.encode().splitlines())

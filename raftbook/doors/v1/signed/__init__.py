@@ -1,0 +1,1 @@
+"""Endpoints whose answers a node signs."""

@@ -1,0 +1,173 @@
+"""The client collects the signatures of a majority, and follows the list of voters."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+from starlette.responses import JSONResponse, PlainTextResponse
+
+from raftbook.errors import NoQuorumError, ProblemError, VotersChangedError, WrongClusterError
+from raftbook.notary.notes import Note, Signer
+from raftbook.notary.voters import Voters
+from raftbook.vocabulary.commands import AddNode, RaiseLevel
+from raftbook.vocabulary.types import SIGNING_LEVEL
+from tests.support.keyed_venue import ADMIN
+from tests.support.signers import signed, voters
+from tests.support.signing_cluster import signing_cluster
+
+PATH = "/v1/voters"
+
+
+@pytest.fixture
+async def cluster():
+    async with signing_cluster() as cluster:
+        yield cluster
+
+
+def signers_of(note: str) -> tuple[str, ...]:
+    return Voters.parse(note).check(Note.parse(note))
+
+
+def refusing(status: int, code: str) -> JSONResponse:
+    return JSONResponse({"status": status, "code": code, "detail": "no"}, status)
+
+
+async def hanging(_scope, receive, _send) -> None:
+    while (await receive())["type"] != "http.disconnect":
+        pass
+
+
+def give_new_keys(cluster, *node_ids: str) -> None:
+    for node_id in node_ids:
+        node = cluster.nodes[node_id]
+        node.signer, node._tells_key_at = Signer(node_id, node_id.encode() * 16), 0.0
+    cluster.leader.enter_keys()
+
+
+async def test_a_read_key_for_one_account_and_one_url_are_enough_to_get_all_signatures(cluster):
+    note = await cluster.client().voters()
+    verifiers = tuple(node.signer.verifier for node in cluster.nodes.values())
+    assert Voters.parse(note) == Voters(cluster.leader.cluster_id, 3, verifiers)
+    assert signers_of(note) == ("n1", "n2", "n3")
+
+
+async def test_a_node_signs_alone_and_answers_with_plain_text(cluster):
+    answer = await cluster.client(url=cluster.urls["n2"]).get(PATH)
+    assert answer.headers["content-type"] == "text/plain; charset=utf-8"
+    assert Voters.parse(answer.document).signers(Note.parse(answer.document)) == ("n2",)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        hanging,
+        refusing(404, "not_held"),
+        PlainTextResponse("nonsense\n\n— n3 ?\n"),
+        PlainTextResponse(signed("another text\n", "n3").format()),
+    ],
+    ids=["hangs", "refuses", "nonsense", "another text"],
+)
+async def test_one_faulty_node_of_three_changes_nothing(cluster, fault):
+    trusted = await cluster.client().voters()
+    cluster.instead["n1"][PATH] = fault
+    began_at = asyncio.get_running_loop().time()
+    assert signers_of(await cluster.client().voters(trusted)) == ("n2", "n3")
+    assert signers_of(await cluster.client().signed(PATH, {}, trusted)) == ("n2", "n3")
+    assert asyncio.get_running_loop().time() - began_at < 1
+
+
+async def test_a_wrong_signature_in_the_name_of_another_voter_spoils_only_its_own_answer(cluster):
+    trusted = await cluster.client().voters()
+    forged = cluster.nodes["n2"].signer.sign("other\n")._replace(text=Note.parse(trusted).text)
+    cluster.instead["n1"][PATH] = PlainTextResponse(forged.format())
+    assert signers_of(await cluster.client().signed(PATH, {}, trusted)) == ("n2", "n3")
+
+
+async def test_a_node_that_offers_a_list_of_its_own_is_outvoted(cluster):
+    own = voters("n1", 9, cluster.leader.cluster_id)
+    cluster.instead["n1"][PATH] = PlainTextResponse(signed(own.format(), "n1").format())
+    assert signers_of(await cluster.client().voters()) == ("n2", "n3")
+
+
+async def test_one_node_under_two_urls_is_no_majority(cluster):
+    trusted = await cluster.client().voters()
+    await cluster.close("n3")
+    cluster.instead["n2"][PATH] = cluster.app_of("n1")
+    with pytest.raises(
+        NoQuorumError, match=f"{cluster.urls['n1']}: it signed; .*{cluster.urls['n3']}: no node answers"
+    ):
+        await cluster.client().signed(PATH, {}, trusted)
+
+
+async def test_one_answer_with_a_majority_is_enough_as_an_instance_gives_it(cluster):
+    trusted = await cluster.client().voters()
+    await cluster.close("n2", "n3")
+    cluster.instead["n1"][PATH] = PlainTextResponse(trusted)
+    assert await cluster.client().voters(trusted) == trusted
+
+
+async def test_only_the_refusal_of_a_majority_is_definite(cluster):
+    trusted = await cluster.client().voters()
+    await cluster.close("n3")
+    cluster.instead["n2"][PATH] = refusing(404, "not_held")
+    with pytest.raises(NoQuorumError):
+        await cluster.client().signed(PATH, {}, trusted)
+    cluster.instead["n1"][PATH] = refusing(404, "not_held")
+    with pytest.raises(ProblemError) as refusal:
+        await cluster.client().signed(PATH, {}, trusted)
+    assert refusal.value.code == "not_held"
+
+
+async def test_a_newer_list_is_followed_while_most_trusted_keys_remain(cluster):
+    client = cluster.client()
+    trusted = await client.voters()
+    give_new_keys(cluster, "n3")
+    newer = await client.voters(trusted)
+    assert Voters.parse(newer).version == 4
+    give_new_keys(cluster, "n2")
+    assert Voters.parse(await client.voters(newer)).version == 5
+    with pytest.raises(VotersChangedError, match="only n1 signed it"):
+        await client.voters(trusted)
+
+
+async def test_a_trusted_voter_that_is_only_down_leaves_the_newer_list_undecided(cluster):
+    trusted = await cluster.client().voters()
+    give_new_keys(cluster, "n3")
+    await cluster.close("n2")
+    with pytest.raises(NoQuorumError):
+        await cluster.client().voters(trusted)
+
+
+async def test_the_list_of_another_cluster_is_refused(cluster):
+    other = replace(Voters.parse(await cluster.client().voters()), cluster_id="a" * 32)
+    with pytest.raises(WrongClusterError):
+        await cluster.client().voters(other)
+
+
+async def test_a_voter_that_has_never_run_is_listed_without_a_key(cluster):
+    cluster.leader.execute(AddNode("n4", "127.0.0.1:7104", "127.0.0.1:1", is_voter=True))
+    listed = Voters.parse(await cluster.client().voters())
+    assert (listed.keyless, listed.majority) == (("n4",), 3)
+
+
+async def test_a_client_cannot_enter_a_signing_key_and_a_move_keeps_it(cluster):
+    client, address = cluster.client(ADMIN), cluster.urls["n2"].removeprefix("http://")
+    before = await client.voters()
+    move = {"op": "add_node", "node_id": "n2", "peer_address": "127.0.0.1:7777", "api_address": address}
+    refusal = await client.submit({**move, "signing_key": "A" * 43})
+    assert refusal["reason"] == "malformed"
+    assert "signing_key" in refusal["detail"]
+    assert (await client.submit(move))["status"] == "accepted"
+    assert await client.voters() == before
+
+
+async def test_below_the_feature_level_nothing_is_signed_and_after_the_upgrade_the_list_waits_for_the_keys():
+    async with signing_cluster(is_upgraded=False) as cluster:
+        with pytest.raises(ProblemError, match=r"feature level 1, but signatures need 5.*cluster upgrade") as refusal:
+            await cluster.client().voters()
+        assert refusal.value.code == "feature_not_enabled"
+        cluster.leader.execute(RaiseLevel(SIGNING_LEVEL))
+        asyncio.get_running_loop().call_later(0.5, cluster.leader.enter_keys)
+        assert signers_of(await cluster.client().voters()) == ("n1", "n2", "n3")
