@@ -100,6 +100,7 @@ nav:
       - quick-start.md
       - concepts.md
       - promises.md
+      - check-the-venue.md
       - page.md
       - terminal.md
       - order-files.md

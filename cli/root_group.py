@@ -82,6 +82,8 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         ),
         **dict.fromkeys(("fills", "settlements"), Place("cli.commands.trading.history")),
         **dict.fromkeys(("balances", "positions"), Place("cli.commands.trading.money")),
+        "receipt": Place("cli.commands.trading.receipts", is_group=True),
+        "instance": Place("cli.commands.trading.instance", is_group=True),
     },
     "Follow the market": {
         **dict.fromkeys(("book", "trades", "instruments"), Place("cli.commands.trading.market")),

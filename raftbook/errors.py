@@ -18,6 +18,7 @@
     ├── TapeError               a mirror cannot follow the tape
     │   ├── TapeBreachError     no exchange with the mirror's books can have written it
     │   └── UnreadableTapeError it is damaged, or of a later release
+    ├── VenueFaultError         an instance stops: its venue has signed something false, or is no longer the same
     ├── ProtocolError           a peer sent what the protocol does not allow; its connection is closed
     ├── BusyError               a bounded queue is full; nothing was taken, try again later
     ├── NotEnabledError         a command needs a feature level that the cluster does not have
@@ -139,6 +140,17 @@ class TapeBreachError(TapeError):
 
 class UnreadableTapeError(TapeError):
     code = "tape_unreadable"
+
+
+class VenueFaultError(RaftbookError):
+    """An instance stops, since its venue has signed something false, or is no longer the same. `code` says which."""
+
+    CODES = ("priority_broken", "history_forked", "fill_not_public", "voters_changed", "wrong_cluster")
+
+    def __init__(self, code: str, message: str) -> None:
+        assert code in self.CODES, code
+        super().__init__(message)
+        self.code = code
 
 
 class ProtocolError(RaftbookError):

@@ -45,6 +45,10 @@ class ListenAddress(NamedTuple):
     def for_gateway(cls, address: tuple[str, int]) -> ListenAddress:
         return cls(*address, "clients", "--listen", "a gateway")
 
+    @classmethod
+    def for_instance(cls, address: tuple[str, int]) -> ListenAddress:
+        return cls(*address, "clients", "--listen", "an instance")
+
     def bind(self) -> socket.socket:
         """A socket that is bound and does not listen yet, so that nobody gets in before the node is ready.
 

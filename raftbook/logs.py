@@ -84,6 +84,8 @@ def configure_logs(node_id: str, environ: Mapping[str, str], stream: TextIO | No
         logging.getLogger(name).filters = [limit]
     # At level debug, it writes every header and frame as it was sent, API keys included.
     logging.getLogger("websockets").setLevel(max(root.level, logging.INFO))
+    # httpx logs each request as information, and an instance sends three a second.
+    logging.getLogger("httpx").setLevel(logging.DEBUG if root.level == logging.DEBUG else logging.WARNING)
     structlog.configure(
         processors=[
             structlog.stdlib.filter_by_level,

@@ -13,6 +13,7 @@ from raftbook_bench.cluster import Scenario, measure_cluster
 from raftbook_bench.engine import SCENARIOS, measure_engine
 from raftbook_bench.feed import feed_steps, measure_feed
 from raftbook_bench.history import measure_history, questions
+from raftbook_bench.instances import instance_steps, measure_instances
 from raftbook_bench.kit.measurement import Bench, Measurement, medians
 from raftbook_bench.large_books import PAUSE_STEPS, SHAPES, book_sizes, measure_doubling, measure_pauses
 from raftbook_bench.neighbours import large_requests, measure_neighbours
@@ -29,6 +30,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "cluster": bench.runs * len(scenarios),
         "recovery": len(STEPS),
         "feed": len(feed_steps(bench)),
+        "instances": len(instance_steps(bench)),
         "shards": TURNS * len(WAYS),
         "neighbours": len(large_requests(0)) + 2,
         "binance": STEP_COUNT,
@@ -61,6 +63,7 @@ async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Se
         "--pauses": measure_pauses,
         "recovery": measure_recovery,
         "feed": measure_feed,
+        "instances": measure_instances,
         "shards": measure_shards,
         "neighbours": measure_neighbours,
         "binance": measure_binance,

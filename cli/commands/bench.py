@@ -20,6 +20,7 @@ SUBJECTS: Final = [
     "cluster",
     "recovery",
     "feed",
+    "instances",
     "shards",
     "neighbours",
     "binance",
@@ -76,7 +77,7 @@ def bench(
     ),
     output: options.Output = None,
 ) -> None:
-    """Measures this machine: engine, cluster, recovery, feed, shards, neighbours, binance, fix, client and history.
+    """Measures this machine: the engine, a cluster, its feeds and doors, instances, the client and the history.
 
     Every figure comes with how it was measured.
     """

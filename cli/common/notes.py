@@ -1,19 +1,35 @@
-"""Commands that print what a majority of the voters has signed."""
+"""Commands that print or read what a majority of the voters has signed."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
 
 import typer
 
 from cli.common.access import Access, talk
 from cli.display.errors import ExitCode, sentence_of, tell
 from cli.display.output import OutputFormat, print_json, write_lines
-from raftbook.errors import NoQuorumError, ProblemError, UnreachableError
+from raftbook.errors import InvalidNoteError, NoQuorumError, ProblemError, UnreachableError
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
+
+_ReadT = TypeVar("_ReadT")
+
+
+def read_note(path: Path, read: Callable[[bytes], _ReadT]) -> _ReadT:
+    """Returns what `read` makes of the file. Raises InvalidNoteError, which names the file."""
+    from raftbook.notary.notes import MOST_NOTE_BYTES
+
+    try:
+        with path.open("rb") as file:
+            return read(file.read(MOST_NOTE_BYTES + 1))
+    except OSError as error:
+        raise InvalidNoteError(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from error
+    except InvalidNoteError as error:
+        raise InvalidNoteError(f"{path}: {error}") from error
 
 
 def collect(access: Access, conversation: Callable[[RaftbookClient], Awaitable[str]]) -> str:

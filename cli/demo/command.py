@@ -47,8 +47,9 @@ def demo(
 ) -> None:
     """Runs three nodes on this machine, trades at all of them, and kills the leader again and again.
 
-    At the end it compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order
-    was lost or entered twice, or if the nodes differ.
+    One trader uses an instance of its own, which checks every trade. At the end, the demo checks a receipt, and
+    compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order was lost or
+    entered twice, or if the nodes or the instance differ.
 
     With --keep it is a sandbox of three nodes, which also trades ACME. It prints the addresses of the trading pages,
     and stays open until Ctrl-C.

@@ -19,8 +19,9 @@ import httpx
 from cli.display.errors import tell
 from raftbook.client import RaftbookClient
 from raftbook.config.cluster import LimitsConfig
+from raftbook.notary.receipts import check_receipt
 from raftbook.simulation.workload import OrderFlow
-from raftbook.trial.doors import HttpDoor
+from raftbook.trial.doors import HttpDoor, InstanceDoor
 from raftbook.trial.ledger import Ledger
 from raftbook.trial.local_cluster import LocalCluster, funded_market
 from raftbook.trial.log_check import LogCheck, check_logs, read_log
@@ -31,6 +32,10 @@ from raftbook.vocabulary.types import Number
 
 NODES: Final = 3
 TRADERS_PER_NODE: Final = 2
+INSTANCE: Final = "instance"
+"""The name of its process and of its folder."""
+AT_INSTANCE: Final = NODES * TRADERS_PER_NODE
+"""The number of the trader who uses it."""
 START_DEADLINE_S: Final = 60.0
 RETURN_DEADLINE_S: Final = 60.0
 DOWN_S: Final = 1.0
@@ -44,7 +49,7 @@ RESERVE_BYTES: Final = 1 << 20
 
 def money_market() -> dict[str, Any]:
     """Arguments of LocalCluster: all traders have play money."""
-    return funded_market(account for number in range(NODES * TRADERS_PER_NODE) for account in accounts_of(number))
+    return funded_market(account for number in range(AT_INSTANCE + 1) for account in accounts_of(number))
 
 
 def accounts_of(trader: int) -> list[str]:
@@ -84,10 +89,11 @@ class Run:
     def door(self) -> HttpDoor:
         return HttpDoor(self.cluster, self.ledger, collects=True, timeout_s=ANSWER_S)
 
-    def add_traders(self, door: HttpDoor, seed: int, commands_per_s: float) -> None:
-        """Adds traders at each node, with generated orders. Together they submit up to `commands_per_s`."""
-        homes = [node_id for node_id in self.cluster.node_ids for _ in range(TRADERS_PER_NODE)]
-        for number, home in enumerate(homes):
+    def add_traders(self, at_nodes: HttpDoor, at_instance: HttpDoor, seed: int, commands_per_s: float) -> None:
+        """Adds traders at each node and one at the instance. Together they submit up to `commands_per_s`."""
+        homes = [(at_nodes, node_id) for node_id in self.cluster.node_ids for _ in range(TRADERS_PER_NODE)]
+        homes.append((at_instance, INSTANCE))
+        for number, (door, home) in enumerate(homes):
             flow = OrderFlow(seed + number, (self.symbol,), accounts_of(number), client_order_id_prefix=f"{number}-")
             self.traders.append(Trader(door, home, flow, commands_per_s / len(homes)))
 
@@ -172,6 +178,16 @@ class Plan(NamedTuple):
     """The rate of all clients together. It does not limit `data`."""
 
 
+class OwnCheck(NamedTuple):
+    """What a participant has checked: the blocks that its instance had confirmed, and the receipt of a fill."""
+
+    confirmed_blocks: int
+    has_same_book: bool
+    trade_id: int | None
+    """None if nothing has traded."""
+    signed_by: tuple[str, ...]
+
+
 class Outcome(NamedTuple):
     seconds: float
     ledger: Ledger
@@ -179,6 +195,7 @@ class Outcome(NamedTuple):
     log_index: int
     digests: dict[str, str]
     check: LogCheck
+    own_check: OwnCheck
 
     @property
     def longest_gap_s(self) -> float:
@@ -191,6 +208,8 @@ class Outcome(NamedTuple):
         found = list(self.check.problems)
         if len(set(self.digests.values())) != 1:
             found.append(f"the digests at index {self.log_index} differ")
+        if not self.own_check.has_same_book:
+            found.append("the instance has another book than the nodes")
         if len(self.failovers) < MINIMUM_FAILOVERS:
             found.append(f"only {len(self.failovers)} failovers took place")
         return found
@@ -213,7 +232,13 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
         cluster.start()
         async with run.shown(show):
             await cluster.wait_for_leader(deadline_s=START_DEADLINE_S)
-            await _trade(plan, recorded, run)
+            run.phase = "starting a participant's instance"
+            instance_url = cluster.start_instance(INSTANCE)
+            await cluster.wait_for_instance(instance_url, deadline_s=START_DEADLINE_S)
+            await _trade(plan, recorded, run, instance_url)
+            run.phase = "the instance checks the venue"
+            own_check = await _check_as_participant(run, instance_url)
+            await cluster.terminate(INSTANCE)
             run.phase = "waiting until all nodes stand at one index"
             index, _ = await cluster.wait_for_equal_state(deadline_s=QUIESCE_DEADLINE_S)
         seconds = time.monotonic() - run.started_at
@@ -223,20 +248,21 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
         show(run)
         logs = {node_id: read_log(cluster.data_folder(node_id)) for node_id in cluster.node_ids}
     check = check_logs(logs, digests, index, run.ledger)
-    return Outcome(seconds, run.ledger, run.failovers, index, digests, check)
+    return Outcome(seconds, run.ledger, run.failovers, index, digests, check, own_check)
 
 
-async def _trade(plan: Plan, recorded: Sequence[Command], run: Run) -> None:
+async def _trade(plan: Plan, recorded: Sequence[Command], run: Run, instance_url: str) -> None:
     """Runs traders and failovers at the same time, until the time is up or the recorded flow has ended."""
     run.phase = "trading"
     stop = asyncio.Event()
-    async with run.door() as door:
+    at_instance = InstanceDoor(run.cluster, run.ledger, instance_url, timeout_s=ANSWER_S)
+    async with run.door() as door, at_instance:
         if recorded:
             flow = (command._replace(not_after=time.time_ns() + RECORDED_LIFETIME_NS) for command in recorded)
             # Any node takes orders; this one is probably a follower.
             run.traders.append(Trader(door, "n2", flow, math.inf))
         else:
-            run.add_traders(door, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
+            run.add_traders(door, at_instance, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
         trading = asyncio.gather(*(trader.run(stop) for trader in run.traders))
         killing = asyncio.create_task(_kill_leaders(plan, run, trading))
         try:
@@ -249,6 +275,21 @@ async def _trade(plan: Plan, recorded: Sequence[Command], run: Run) -> None:
             for task in (killing, trading):
                 task.cancel()
             await asyncio.gather(killing, trading, return_exceptions=True)
+
+
+async def _check_as_participant(run: Run, instance_url: str) -> OwnCheck:
+    """Waits until the instance has all its blocks confirmed. Then gets the receipt of the last trade, and checks it."""
+    cluster = run.cluster
+    async with RaftbookClient(instance_url) as own, RaftbookClient(cluster.url("n1")) as venue:
+        books = [await one.book(run.symbol, level=3, consistency="linearizable") for one in (own, venue)]
+        status = await cluster.wait_for_instance(instance_url, deadline_s=QUIESCE_DEADLINE_S)
+        trade_id, signers = None, tuple[str, ...]()
+        for trade in await own.trades(run.symbol, limit=1):
+            trade_id = trade["trade_id"]
+            receipt = await own.fill_receipt(trade_id, trade["taker_account"])
+            signers = check_receipt(receipt, (cluster.folder / INSTANCE / "voters").read_text()).signers
+    is_same = all(books[0][side] == books[1][side] for side in ("bids", "asks"))
+    return OwnCheck(status["confirmed"]["size"], is_same, trade_id, signers)
 
 
 async def _kill_leaders(plan: Plan, run: Run, trading: asyncio.Future[Any]) -> None:

@@ -83,7 +83,7 @@ def picture(run: Run) -> Group:
 
 
 def closing_table(outcome: Outcome) -> Table:
-    check, ledger = outcome.check, outcome.ledger
+    check, ledger, own = outcome.check, outcome.ledger, outcome.own_check
     rows: dict[str, Cell] = {
         "orders": f"{check.orders:,}",
         "trades": f"{check.trades:,}",
@@ -94,6 +94,10 @@ def closing_table(outcome: Outcome) -> Table:
         "longest gap": f"{outcome.longest_gap_s:.2f} s between two commits around a kill",
         "lost": (f"{check.lost:,}", "bold red" if check.lost else ""),
         "duplicated": (f"{check.duplicated:,}", "bold red" if check.duplicated else ""),
+        "instance": f"{'the same' if own.has_same_book else 'another'} book; {own.confirmed_blocks:,} blocks confirmed",
+        "receipt": "no trade"
+        if own.trade_id is None
+        else f"trade {own.trade_id:,}, signed by {', '.join(own.signed_by)}",
         **{str(asset["asset"]): _money_words(asset) for asset in check.assets},
         **{f"digest {node}": f"{digest} at {outcome.log_index}" for node, digest in outcome.digests.items()},
     }
@@ -119,6 +123,7 @@ def closing_json(outcome: Outcome) -> dict[str, Any]:
         "longest_gap_s": round(outcome.longest_gap_s, 3),
         "index": outcome.log_index,
         "digests": outcome.digests,
+        "instance": outcome.own_check._asdict(),
         "elapsed_s": round(outcome.seconds, 1),
         "problems": outcome.problems,
     }

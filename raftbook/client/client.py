@@ -79,6 +79,8 @@ if TYPE_CHECKING:
 
 READ_WAIT_S: Final = 5.0
 """How long a node waits until it has applied the log up to the index that a read asks for."""
+COMPARE_TIMEOUT_S: Final = 600.0
+"""An instance reads its whole record to compare a checkpoint."""
 ORDERS_PER_PAGE: Final = 10_000
 HISTORY_PER_PAGE: Final = 5_000
 HOLDINGS_PER_PAGE: Final = 5_000
@@ -801,6 +803,25 @@ class RaftbookClient:
         await self.cluster()
         return (await Collector(self._http, self.urls, self._timeout_s).voters(earlier)).format()
 
+    async def fill_receipt(self, trade_id: int, account: str | None = None) -> str:
+        """Returns the receipt of an account's fill. `raftbook.notary.receipts.check_receipt` checks it offline.
+
+        `account` may be left out if the key is for only one. Raises the errors of `signed`.
+        """
+        names = given(account=account, trade_id=_text(trade_id))
+        return await self.signed("/v1/receipts/fill", names, await self.voters())
+
+    async def balance_receipt(self, account: str | None = None, *, before: int | None = None) -> str:
+        """Returns the receipt of what an account had before a time, in ns since the epoch. The default is now."""
+        voters = await self.voters()
+        names = given(account=account, before=_text(await self.log_time() if before is None else before))
+        return await self.signed("/v1/receipts/balance", names, voters)
+
+    async def log_time(self) -> int:
+        """Asks the cluster for its time, in ns since the epoch. All that was confirmed so far has an earlier time."""
+        await self._read("/v1/cluster", {"consistency": "linearizable"})
+        return self.log_time_now + 1
+
     async def signed(self, path: str, parameters: Mapping[str, str], voters: str | Voters) -> str:
         """Asks all nodes for a signed note, and returns the text that a majority of `voters` has signed.
 
@@ -853,6 +874,18 @@ class RaftbookClient:
             self._http, self._nodes, method, path, parameters, timeout_s=self._timeout_s + READ_WAIT_S
         )
         return cast("FixSession", document_of(answer))
+
+    # ---------------------------------------------------------------- at a participant's instance
+
+    async def compare_checkpoint(self, checkpoint: str) -> int:
+        """Compares another participant's checkpoint with the history of an instance. Returns its number of blocks.
+
+        Raises ProblemError: with the code `history_forked` if the histories differ, and the instance then stops;
+        with `not_held` if the checkpoint is outside its record; and with `note_invalid` if no majority has signed it.
+        """
+        path, parameters = "/v1/instance/compare", texts(checkpoint=checkpoint)
+        answer = await send_once(self._http, self._nodes, "POST", path, parameters, timeout_s=COMPARE_TIMEOUT_S)
+        return cast("dict[str, int]", document_of(answer))["size"]
 
     # ---------------------------------------------------------------- streams
 

@@ -663,6 +663,8 @@ class Cluster(TypedDict):
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 
     `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
+
+    A participant's instance adds `is_instance`.
     """
 
     name: str
@@ -671,6 +673,7 @@ class Cluster(TypedDict):
     quorum: bool
     feature_level: NotRequired[int]
     voters: NotRequired[list[str]]
+    is_instance: NotRequired[bool]
     next_vote: NotRequired[str]
     kept_out: NotRequired[dict[str, str]]
     different_settings: NotRequired[dict[str, dict[str, str]]]

@@ -86,7 +86,8 @@ class Visit(ABC):
     """One connection. It ends when its key is revoked, and when it reads too slowly (feeds/outlet.py)."""
 
     TAKES_COMMANDS = True
-    """Whether a door may read a Command itself, which is faster. Otherwise each must come from `command_of`."""
+    """Whether a door may read a Command itself, which is faster. Otherwise each must come from `command_of`, and the
+    cluster that gets it checks the rights."""
 
     def __init__(self, desk: Desk, caller: Caller, client: Client) -> None:
         self.caller = caller
@@ -142,7 +143,8 @@ class Visit(ABC):
                     )
                 if request.caller is None:
                     caller.count_request()
-                caller.check_command(request.command)
+                if self.TAKES_COMMANDS:
+                    caller.check_command(request.command)
                 caller.count_orders(request.command)
             except RaftbookError as error:
                 others += refused([request], error)

@@ -27,24 +27,14 @@ class KeyHolder(Protocol):
 
 
 class Keys:
-    def __init__(self, service: Service) -> None:
-        self._service = service
-        self._authenticator = Authenticator(service.origin, self.find)
+    """`origin` names the process and its start, which signatures cover. `find` returns a key, even a revoked one."""
+
+    def __init__(self, origin: str, find: Callable[[str], KeyRecord | None]) -> None:
+        self.find = find
+        self._authenticator = Authenticator(origin, find)
         self.current = self._authenticator.current
         self.of_token = self._authenticator.check_token
         self.of_fix_password = self._authenticator.check_fix_password
-        self._holders: weakref.WeakSet[KeyHolder] = weakref.WeakSet()
-        self._known: tuple[ApiKeys, int] | None = None
-        service.listen_to_feed(self._tell_holders, self._have_changed)
-
-    @property
-    def _keys(self) -> ApiKeys:
-        """Looked up each time, because a snapshot may replace the object."""
-        return self._service.state.exchange.api_keys
-
-    def find(self, key_id: str) -> KeyRecord | None:
-        """The key with this id, even if it is revoked."""
-        return self._keys.records.get(key_id)
 
     def of_claim(self, claim: SignedClaim) -> Callable[[str, str, bytes], KeyRecord]:
         """Makes the cheap checks, so that no body is read for an invalid claim.
@@ -60,8 +50,33 @@ class Keys:
 
         return verify
 
-    def joining(self, caller: Caller, token: str) -> JoiningCaller:
+    def joining(self, _caller: Caller, _token: str, /) -> JoiningCaller:
         """The caller with the rights of this join token."""
+        raise unauthenticated("this token is only for `raftbook node join`, at a node")
+
+    def watch(self, holder: KeyHolder, /) -> None:
+        """Tells `holder` when keys change, if they can. Does not keep it in memory."""
+
+
+class ClusterKeys(Keys):
+    """The keys in the log."""
+
+    def __init__(self, service: Service) -> None:
+        super().__init__(service.origin, self._find)
+        self._service = service
+        self._holders: weakref.WeakSet[KeyHolder] = weakref.WeakSet()
+        self._known: tuple[ApiKeys, int] | None = None
+        service.listen_to_feed(self._tell_holders, self._have_changed)
+
+    @property
+    def _keys(self) -> ApiKeys:
+        """Looked up each time, because a snapshot may replace the object."""
+        return self._service.state.exchange.api_keys
+
+    def _find(self, key_id: str) -> KeyRecord | None:
+        return self._keys.records.get(key_id)
+
+    def joining(self, caller: Caller, token: str, /) -> JoiningCaller:
         cluster = self._service.config.cluster.name
         invitation = self._authenticator.check_join_token(token, cluster, time.time_ns()).invitation
 
@@ -76,8 +91,7 @@ class Keys:
         check_unspent()
         return JoiningCaller(caller, invitation, check_unspent)
 
-    def watch(self, holder: KeyHolder) -> None:
-        """Tells `holder` when keys change. Does not keep it in memory."""
+    def watch(self, holder: KeyHolder, /) -> None:
         self._holders.add(holder)
 
     def _have_changed(self) -> bool:

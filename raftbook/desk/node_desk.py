@@ -14,7 +14,7 @@ from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.entry import OrderEntry, RequestEntry, check_not_draining
 from raftbook.desk.feeds.delivery import Delivery, MessageChannel, Subscription
 from raftbook.desk.feeds.staleness import StaleNotices
-from raftbook.desk.keys import Keys
+from raftbook.desk.keys import ClusterKeys
 from raftbook.desk.mass_cancels import cancel_before, is_large
 from raftbook.desk.reads import Reads
 from raftbook.desk.report_warnings import ReportWarnings
@@ -23,12 +23,14 @@ from raftbook.desk.service import Service
 from raftbook.errors import (
     BusyError,
     InvalidCommandError,
+    NotEnabledError,
     NotHeldError,
+    NotReadyError,
     OutcomeUnknownError,
     ProblemError,
     RaftbookError,
 )
-from raftbook.feed import Channel, MarketChannel
+from raftbook.feed import Channel, MarketChannel, TapeChannel
 from raftbook.json_format import Admit, Conditions, admitted, command_from_fields
 from raftbook.json_format.decimals import Decimals, ExchangeDecimals
 from raftbook.security.hmac_secrets import read_master
@@ -36,7 +38,7 @@ from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionRequest, SessionStep, SetSchedule
 from raftbook.vocabulary.events import OrderEvent, SessionRejection
 from raftbook.vocabulary.execution import Report
-from raftbook.vocabulary.types import NEWEST_LEVEL, Reason, Role, SessionAction
+from raftbook.vocabulary.types import NEWEST_LEVEL, TAPE_LEVEL, Reason, Role, SessionAction
 
 _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
 """Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
@@ -49,7 +51,7 @@ _CONTROL_S: Final = 2
 class NodeDesk(Desk):
     def __init__(self, service: Service) -> None:
         config = service.config
-        keys = Keys(service) if config.security.require_keys else None
+        keys = ClusterKeys(service) if config.security.require_keys else None
         current = None if keys is None else keys.current
         rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
         super().__init__(config.limits, rules, keys)
@@ -280,6 +282,17 @@ class NodeVisit(Visit):
             self.unsubscribe(place)
             options.fail(problem)
 
+        if isinstance(channel, TapeChannel):
+            service = self._service
+            level = service.state.exchange.feature_level
+            if level < TAPE_LEVEL and not service.ready:
+                raise NotReadyError("this node has not caught up yet; try again, or use another node")
+            if level < TAPE_LEVEL:
+                raise NotEnabledError(
+                    f"the cluster has feature level {level}, but the tape needs {TAPE_LEVEL}; when all nodes run this "
+                    "release, its operator raises the level with `raftbook cluster upgrade`"
+                )
+            channel = TapeChannel(lambda: service.state.blocks)
         self.follow(place, channel, options._replace(fail=fail))
 
     def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:

@@ -6,7 +6,7 @@
     feed.py        the latest entries and all symbols, bounded together
     symbol_feed.py what is remembered of one symbol
     netting.py     makes an update from the changes that the engine's book recorded
-    channels.py    book, l3, trades, orders, balances, positions: a snapshot, and what follows a position
+    channels.py    book, l3, trades, orders, balances, positions, tape: a snapshot, and what follows a position
     merging.py     several updates of one symbol in one
     accounts.py    which events concern an account, and how it may see them
 
@@ -17,7 +17,15 @@ and go on.
 
 from __future__ import annotations
 
-from raftbook.feed.channels import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel, Message
+from raftbook.feed.channels import (
+    AccountBalances,
+    AccountOrders,
+    AccountPositions,
+    Channel,
+    MarketChannel,
+    Message,
+    TapeChannel,
+)
 from raftbook.feed.feed import Feed
 
 __all__ = [
@@ -28,4 +36,5 @@ __all__ = [
     "Feed",
     "MarketChannel",
     "Message",
+    "TapeChannel",
 ]

@@ -22,6 +22,7 @@ from raftbook.json_format.market import (
     LEVEL3,
     ORDERS,
     POSITIONS,
+    TAPE,
     TRADES,
     bare_update_to_json,
     book_snapshot_to_json,
@@ -32,6 +33,8 @@ from raftbook.json_format.market import (
     trade_update_to_json,
     trades_snapshot_to_json,
 )
+from raftbook.tape.blocks import Blocks
+from raftbook.tape.records import encode_books
 from raftbook.vocabulary.records import Instrument
 
 Message = Json
@@ -228,5 +231,45 @@ class AccountPositions(NamedTuple):
         return [self.snapshot(feed).message] if has_changed else []
 
 
-Channel = MarketChannel | AccountOrders | AccountBalances | AccountPositions
+class TapeChannel(NamedTuple):
+    """All books and the tree's state at one log index, and then the tape of each entry; a position is a log index.
+
+    `blocks` returns those of the state that the feed follows. The desk sets it. Bytes are base64 in JSON.
+    """
+
+    blocks: Callable[[], Blocks] = Blocks
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (TAPE,)
+
+    def names(self) -> Json:
+        return {"channel": TAPE}
+
+    def head(self, feed: Feed) -> int:
+        return feed.index
+
+    def _message(self, kind: str, feed: Feed) -> Message:
+        return {"channel": TAPE, "type": kind, "sequence": feed.index, "timestamp": feed.exchange.time}
+
+    def snapshot(self, feed: Feed) -> Snapshot:
+        """O(shown orders)."""
+        blocks = self.blocks()
+        tree = {"size": blocks.tree.size, "edge": b"".join(blocks.tree.edge)}
+        open_block = {"chain": blocks.chain, "second": blocks.second}
+        return Snapshot({**self._message("snapshot", feed), **tree, **open_block, "books": encode_books(feed.exchange)})
+
+    def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
+        """One message with all entries after `index` that have a tape; None if `index` is not held.
+
+        It comes without entries too, since its log time may seal a block.
+        """
+        entries = feed.entries_after(index)
+        if entries is None:
+            return None
+        tapes = [{"log_index": one.index, "timestamp": one.timestamp, "tape": one.tape} for one in entries if one.tape]
+        return [{**self._message("update", feed), "first_sequence": index + 1, "entries": tapes}]
+
+
+Channel = MarketChannel | AccountOrders | AccountBalances | AccountPositions | TapeChannel
 """One thing that can be subscribed to; equal ones have equal `key`s."""

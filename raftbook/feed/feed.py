@@ -37,6 +37,10 @@ class FeedEntry:
         self._paid: dict[str, list[str]] | None = None
 
     @property
+    def tape(self) -> bytes:
+        return self._result.tape
+
+    @property
     def events(self) -> tuple[Event, ...]:
         """O(events) the first time."""
         if self._events is None:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 BOOK: Final = "book"
 LEVEL3: Final = "l3"
 TRADES: Final = "trades"
+TAPE: Final = "tape"
 ORDERS: Final = "orders"
 BALANCES: Final = "balances"
 POSITIONS: Final = "positions"

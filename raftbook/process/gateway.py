@@ -51,7 +51,7 @@ class ShardGateway:
         self,
         file: GatewayFile,
         listen_address: str,
-        connect: Callable[[Shard], Upstream] = Upstream,
+        connect: Callable[[Shard], Upstream] = Upstream.of_shard,
         requests_per_s: int = 0,
     ) -> None:
         self.server_figures: Callable[[], ServerFigures] = ServerFigures
@@ -151,7 +151,7 @@ def _is_every_address(host: str) -> bool:
 
 
 def make_server(
-    file: GatewayFile, listen_address: str, tls: NodeTls | None, connect: Callable[..., Upstream] = Upstream
+    file: GatewayFile, listen_address: str, tls: NodeTls | None, connect: Callable[..., Upstream] = Upstream.of_shard
 ) -> tuple[BoundedServer, ShardGateway]:
     """What serves the shards of `file`; to be used on the loop on which it is made."""
     requests_per_s = file.limits.address_requests_per_s
@@ -186,7 +186,7 @@ async def _serve(
     api_key: str | None,
 ) -> int:
     listener.listen(LISTEN_BACKLOG)
-    server, gateway = make_server(file, listen_address, tls, partial(Upstream, api_key=api_key))
+    server, gateway = make_server(file, listen_address, tls, partial(Upstream.of_shard, api_key=api_key))
     stop = stop_signal()
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload, gateway, shards_file, tls)
     serving = asyncio.create_task(server.serve(sockets=[listener]), name="http")

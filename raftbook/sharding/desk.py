@@ -21,38 +21,40 @@ from raftbook.config.cluster import LimitsConfig
 from raftbook.desk.caller import Caller, Rules
 from raftbook.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.desk.disclosure import ReportWriter
+from raftbook.desk.keys import Keys
 from raftbook.desk.request import SUBMISSION_WAIT_S, Request, refused
-from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
-from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
+from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel, TapeChannel
 from raftbook.json_format import command_to_json, fields_from_json
 from raftbook.json_format.commands import json_from_fields
 from raftbook.server.formats.problems import malformed, unexpected
-from raftbook.sharding.shard_map import OrderName, Outcome, Routed, join
+from raftbook.sharding.shard_map import VENUE, OrderName, Outcome, Routed, join
 from raftbook.sharding.shards import Shards, problem_from
 from raftbook.vocabulary.commands import CancelAll
 
 
 class ShardDesk(Desk):
-    def __init__(self, shards: Shards, limits: LimitsConfig, rules: Rules) -> None:
-        super().__init__(limits, rules)
+    def __init__(self, shards: Shards, limits: LimitsConfig, rules: Rules, keys: Keys | None = None) -> None:
+        super().__init__(limits, rules, keys)
         self.shards = shards
 
     def visit(self, caller: Caller, client: Client) -> Visit:
         """Only the handshake counts against the limit of an address. The shards limit the rest."""
-        return _ShardVisit(self, Caller(Rules(), caller.address), client)
+        return ShardVisit(self, Caller(Rules(), caller.address), client)
 
 
-def _check_wait(came_ns: int) -> None:
+def _check_wait(came_ns: int, of_venue: bool) -> None:
     """Raises a 503 problem if a command has waited too long to be sent. So a silent shard cannot hold up a queue."""
     if steady_ns() - came_ns > LIFETIME_S * 1e9:
+        who, code = (VENUE, UnreachableError.code) if of_venue else ("a shard", "shard_unreachable")
         detail = (
-            f"the command could not be sent within {LIFETIME_S:g} s, because a shard did not answer; nothing was "
+            f"the command could not be sent within {LIFETIME_S:g} s, because {who} did not answer; nothing was "
             "taken; send it again"
         )
-        raise ProblemError(503, "shard_unreachable", detail, retry_after_s=1.0)
+        raise ProblemError(503, code, detail, retry_after_s=1.0)
 
 
-class _ShardVisit(Visit):
+class ShardVisit(Visit):
     TAKES_COMMANDS = False
 
     def __init__(self, desk: ShardDesk, caller: Caller, client: Client) -> None:
@@ -111,11 +113,11 @@ class _ShardVisit(Visit):
             self._unsent.popleft()
 
     async def _send(self, request: Request, came_ns: int) -> None:
-        _check_wait(came_ns)
+        _check_wait(came_ns, VENUE in self._shards.upstreams)
         routed = await self._shards.placed(request.command, self._new_orders)
         log_times = [await self._shards.upstreams[shard].log_time_at(came_ns) for shard in routed.shards]
         sessions = [await self._session(shard) for shard in routed.shards]
-        _check_wait(came_ns)
+        _check_wait(came_ns, VENUE in self._shards.upstreams)
         # A client that asks for "pending" gets its answer as soon as there is one, at the latest when others do.
         answers = [
             session.send(with_not_after(routed.document, log_time), wait_s=request.wait_s or SUBMISSION_WAIT_S)
@@ -192,6 +194,10 @@ class _ShardVisit(Visit):
             name = channel.names()["channel"]
             detail = f"each shard has {name} of its own; subscribe at a node of the shard, or read GET /v1/{name}"
             raise ProblemError(403, "not_across_shards", detail)
+        if isinstance(channel, TapeChannel):
+            raise ProblemError(
+                403, "not_across_shards", "each shard has a tape of its own; subscribe at one of its nodes"
+            )
         symbol = channel.symbol
         if symbol is None:
             malformed("symbol", "missing; each shard reports its own orders and counts its own log; name an instrument")
@@ -207,7 +213,11 @@ class _ShardVisit(Visit):
                 interval_ms=round(1000 * options.interval_s) or None,
             )
         feed.notify_staleness(partial(self._tell_staleness, symbol))
-        self._feeds[place] = feed, asyncio.create_task(self._follow(place, upstream.name, feed, options), name="feed")
+        self.forward(place, upstream.name, feed, options)
+
+    def forward(self, place: Place, shard: str, feed: Feed, options: SubscriptionOptions) -> None:
+        """Passes the messages of this feed on to the client."""
+        self._feeds[place] = feed, asyncio.create_task(self._follow(place, shard, feed, options), name="feed")
 
     async def _follow(self, place: Place, shard: str, feed: Feed, options: SubscriptionOptions) -> None:
         try:

@@ -32,6 +32,9 @@ from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, IDENTIFIER_PATTER
 SHARD_NAME_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,23}", re.ASCII)
 """Short, and without a colon: it stands before the origin of a report, and that before ids in cursors."""
 
+VENUE: Final = "the venue"
+"""The name of an instance's one upstream. It is no shard, so its reports and problems are passed on as they are."""
+
 NAMING_AN_ORDER: Final = tuple(row.op for row in TABLE if row.route is Route.ORDER)
 OF_EVERY_SHARD: Final = tuple(row.op for row in TABLE if row.route is Route.ALL)
 OF_ONE_CLUSTER: Final = tuple(row.op for row in TABLE if row.route is Route.CLUSTER)
@@ -257,6 +260,8 @@ def join(elements: Sequence[Element], outcomes: Mapping[str, Outcome]) -> list[J
 
 def qualified(shard: str, report: ShardReport) -> Json:
     """A shard's report as the gateway tells it: with `shard`, whose name also begins the `origin`: each has an n1."""
+    if shard == VENUE:
+        return dict(report)
     told = {**report, "shard": shard}
     origin, sequence = report.get("origin"), report.get("origin_sequence")
     if origin is not None:
@@ -273,7 +278,7 @@ def _reports(shard: str, outcome: Outcome, count: int) -> list[Json | None]:
         return [None if report is None else qualified(shard, report) for report in known]
     if isinstance(outcome, RaftbookError):
         refusal = outcome if isinstance(outcome, ProblemError) else ProblemError(503, outcome.code, str(outcome))
-        return [{**refused_report(refusal), "shard": shard} for _ in range(count)]
+        return [qualified(shard, refused_report(refusal)) for _ in range(count)]
     return [qualified(shard, report) for report in outcome]
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import Final, cast
+from typing import Any, Final, cast
 
 import httpx
 
@@ -23,7 +23,7 @@ from raftbook.client.transport.authentication import steady_ns
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.json_format import Json
 from raftbook.server.formats.problems import problem_of
-from raftbook.sharding.shard_map import Element, OrderName, Outcome, Routed, Shard, ShardMap, join, split
+from raftbook.sharding.shard_map import VENUE, Element, OrderName, Outcome, Routed, Shard, ShardMap, join, split
 
 TIMEOUT_S: Final = 5.0
 """How long to wait for an answer, besides what the request says, and how long to ask a busy shard again."""
@@ -32,17 +32,20 @@ LOG_TIME_KEPT_NS: Final = 60_000_000_000
 
 
 class Upstream:
-    """The client of one shard. With its `api_key`, the gateway does what its own clients ask."""
+    """The client of one shard, or of an instance's venue. With its key, the gateway does what its own clients ask."""
 
-    def __init__(
-        self, shard: Shard, *, api_key: str | None = None, transport: httpx.AsyncBaseTransport | None = None
-    ) -> None:
-        self.name = shard.name
-        self.client = RaftbookClient(
-            shard.nodes, api_key=api_key, timeout_s=TIMEOUT_S, ca_file=shard.ca_file, transport=transport
-        )
+    def __init__(self, name: str, client: RaftbookClient) -> None:
+        self.name = name
+        self.client = client
         self._told_index = 0
         self._asked_time_ns: int | None = None
+
+    @classmethod
+    def of_shard(
+        cls, shard: Shard, *, api_key: str | None = None, transport: httpx.AsyncBaseTransport | None = None
+    ) -> Upstream:
+        settings: dict[str, Any] = {"api_key": api_key, "ca_file": shard.ca_file, "transport": transport}
+        return cls(shard.name, RaftbookClient(shard.nodes, timeout_s=TIMEOUT_S, **settings))
 
     async def aclose(self) -> None:
         await self.client.aclose()
@@ -110,7 +113,8 @@ class Upstream:
 class Shards:
     """`upstreams` has the client of every shard of `map`, by its name."""
 
-    def __init__(self, shard_map: ShardMap, upstreams: Mapping[str, Upstream]) -> None:
+    def __init__(self, shard_map: ShardMap, upstreams: Mapping[str, Upstream], name: str = "gateway") -> None:
+        self._name = name
         self.map = shard_map
         self.upstreams = upstreams
 
@@ -164,7 +168,7 @@ class Shards:
         try:
             return join(elements, dict(zip(documents, outcomes, strict=True)))
         except OutcomeUnknownError as error:
-            raise problem_from("gateway", error) from error
+            raise problem_from(self._name, error) from error
 
 
 def problem_from(shard: str, error: RaftbookError) -> ProblemError:
@@ -172,10 +176,13 @@ def problem_from(shard: str, error: RaftbookError) -> ProblemError:
 
     A lost answer becomes a 504, since a 503 means that nothing was taken.
     """
+    named = {} if shard == VENUE else {"shard": shard}
     if isinstance(error, OutcomeUnknownError):
         members = {"positions": error.positions, "client_order_ids": error.client_order_ids, "reports": error.reports}
-        return ProblemError(504, error.code, f"{shard}: {error}", members={**members, "shard": shard})
+        return ProblemError(504, error.code, f"{shard}: {error}", members={**members, **named})
     problem = problem_of(error)
+    if shard == VENUE:
+        return problem
     status, code, detail = problem.status, problem.code, problem.detail
     if status == 401:
         status, code = 503, "gateway_not_let_in"
@@ -190,6 +197,4 @@ def problem_from(shard: str, error: RaftbookError) -> ProblemError:
         )
     if code == "unreachable":
         code, detail = "shard_unreachable", f"no node of {shard} answers ({detail}); try again when one is running"
-    return ProblemError(
-        status, code, detail, members={**problem.members, "shard": shard}, retry_after_s=problem.retry_after_s
-    )
+    return ProblemError(status, code, detail, members={**problem.members, **named}, retry_after_s=problem.retry_after_s)

@@ -116,6 +116,19 @@ class HttpDoor(Door):
         await self._client.aclose()
 
 
+class InstanceDoor(HttpDoor):
+    """/v1 of a participant's instance at `url`. The instance chooses the nodes."""
+
+    chooses_nodes = True
+
+    def __init__(self, cluster: LocalCluster, ledger: Ledger, url: str, **options: Any) -> None:
+        super().__init__(cluster, ledger, **options)
+        self._url = url
+
+    def at(self, node_id: str) -> RaftbookClient:  # noqa: ARG002 (see above)
+        return self._client.at(self._url)
+
+
 class StreamDoor(Door):
     """/v1/stream, through a session of the client library. It stays at a node until that fails, and then moves on."""
 

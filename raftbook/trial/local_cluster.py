@@ -155,6 +155,7 @@ class LocalCluster:
         """The API key of `http_client`, if the nodes require one."""
         self.node_environments: dict[str, dict[str, str]] = {}
         """Node id -> environment variables for this node, in addition to ours."""
+        self._instance_addresses: dict[str, str] = {}
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> Self:
@@ -215,6 +216,13 @@ class LocalCluster:
             **self.node_environments.get(node_id, {}),
         }
         self._processes[node_id] = self._spawn(list(arguments), environment, self.log_path(node_id))
+
+    def start_instance(self, name: str, *arguments: str) -> str:
+        """Runs `raftbook instance start` as the process `name`, and returns its URL at once."""
+        listen = self._instance_addresses.setdefault(name, f"127.0.0.1:{free_ports(1)[0]}")
+        urls = ",".join(self.urls.values())
+        self.run(name, "instance", "start", "--url", urls, "--listen", listen, "--data-dir", name, *arguments)
+        return f"http://{listen}"
 
     async def join(self, replaced: str | None = None, *, via: str | None = None) -> str:
         """Runs `raftbook node join` for a new node, or for one that was lost. Returns its id when it has caught up.
@@ -331,6 +339,19 @@ class LocalCluster:
             return None
 
         return await self.wait_until(agreed, deadline_s=deadline_s, awaited="a leader that a majority follows")
+
+    async def wait_for_instance(self, url: str, *, deadline_s: float) -> dict[str, Any]:
+        """Returns the status of an instance without a key, once the voters have confirmed all that it has."""
+        give_up_at, status = time.monotonic() + deadline_s, {}
+        async with httpx.AsyncClient(trust_env=False) as client:
+            while time.monotonic() < give_up_at:
+                self._check_processes()
+                with contextlib.suppress(httpx.HTTPError):
+                    status = (await client.get(f"{url}/v1/instance")).json()
+                if status.get("status") == "confirmed" and status["unconfirmed_blocks"] == 0:
+                    return status
+                await asyncio.sleep(5 * self.poll_interval_s)
+        raise NoQuorumError(f"timed out after {deadline_s:g} s waiting for the instance at {url}; it reports {status}")
 
     async def wait_for_equal_state(self, *, deadline_s: float) -> tuple[int, str]:
         """Returns (index, digest) as soon as all nodes have the same. Stop all orders first."""

@@ -7,14 +7,15 @@ from typing import TYPE_CHECKING
 import pytest
 from playwright.async_api import expect
 
-from tests.browser.conftest import DESK, PHONE
+from raftbook.client import RaftbookClient
+from raftbook.notary.receipts import check_receipt
+from tests.browser.conftest import DESK, PHONE, Pages
 
 if TYPE_CHECKING:
     import httpx
     from playwright.async_api import Locator, Page
 
     from raftbook.trial.local_cluster import LocalCluster
-    from tests.browser.conftest import Pages
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
@@ -467,3 +468,33 @@ async def test_without_any_node_the_page_says_so_calmly_and_comes_back(pages: Pa
     await enter(page, "buy", "50.05", "9")
     await expect(page.locator("#last-report")).to_contain_text("In the book")
     await expect(page.locator("#order-rows tr")).to_contain_text(["50.05"])
+
+
+async def test_the_page_of_an_instance_trades_and_shows_what_is_confirmed(cluster, browser):
+    url = cluster.start_instance("own")
+    await cluster.wait_for_instance(url, deadline_s=60)
+    pages = Pages(lambda _: url, browser)
+    page = await pages.open("own", account="participant")
+    await enter(page, "buy", "0.05", "3")
+    await expect(ladder_row(page, "bids", "0.05").locator(".own")).to_have_text("3")
+    status = await cluster.wait_for_instance(url, deadline_s=60)
+    await expect(page.locator("#confirmed")).to_have_text(f"Confirmed to block {status['confirmed']['size']:,}")
+    async with RaftbookClient(url) as client:
+        await client.cancel_all("participant")
+    assert pages.complaints == []
+    await cluster.terminate("own")
+    await expect(page.locator("#confirmed")).to_have_text("Instance stopped")
+    await page.context.close()
+
+
+async def test_a_fill_has_a_receipt_that_a_majority_has_signed(pages: Pages, cluster):
+    async with RaftbookClient(cluster.url("n1")) as client:
+        for side in (client.sell, client.buy):
+            await side("GADGET", 1, price="7.77", account="careful")
+        page = await pages.open("n2", account="careful", symbol="GADGET")
+        await page.click("#tab-fills")
+        await expect(page.locator("#node-rows tr")).to_have_count(3)
+        async with page.expect_download() as download:
+            await page.locator("#fill-rows button").first.click()
+        receipt = (await (await download.value).path()).read_bytes()
+        assert "account careful\n" in check_receipt(receipt, await client.voters()).text

@@ -202,13 +202,9 @@ def test_links_of_an_included_file_lead_to_pages(hook, tmp_path, monkeypatch):
 
 
 def test_the_readme_shows_commands_that_run():
-    """tests/examples runs its test, CI its command, and doctest the rest. Its links lead somewhere."""
+    """tests/examples runs its test, tests/system its commands, and doctest the rest. Its links lead somewhere."""
     text = README.read_text(encoding="utf-8")
-    commands = re.findall(r"^<!-- runs in (\S+) -->\n```bash\n(.*)\n```", text, re.MULTILINE)
-    for script, command in commands:
-        assert command in (PROJECT_FOLDER / script).read_text().replace('"', ""), f"{script} does not run {command}"
-    tests = [step for step in steps_of(README) if step.how == "pytest"]
-    assert len(tests) + len(commands) + text.count("```pycon") == text.count("```") // 2, "every fenced block runs"
+    assert len(steps_of(README)) + text.count("```pycon") == text.count("```") // 2, "every fenced block runs"
     result = doctest.testfile(str(README), module_relative=False)
     assert result.attempted > 0
     assert result.failed == 0

@@ -60,7 +60,7 @@ async def market(symbols):
     links = {name: Link(NodeApp(service)) for name, service in services.items()}
     shards = [Shard(name, (f"http://{name}:1",), own) for name, own in symbols.items()]
     file = GatewayFile(ShardMap("test", shards), LimitsConfig(), SecurityConfig())
-    app = ShardGateway(file, "127.0.0.1:8100", lambda shard: Upstream(shard, transport=links[shard.name]))
+    app = ShardGateway(file, "127.0.0.1:8100", lambda shard: Upstream.of_shard(shard, transport=links[shard.name]))
     gateway = httpx.ASGITransport(app)
     async with httpx.AsyncClient(transport=gateway, base_url="http://localhost") as http:
         await add_instruments(http)

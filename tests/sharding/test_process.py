@@ -52,7 +52,7 @@ class Nodes:
 
     def connect(self, shard: Shard) -> Upstream:
         self.connected.append(shard.name)
-        return Upstream(shard, transport=httpx.ASGITransport(self.apps[shard.name]))
+        return Upstream.of_shard(shard, transport=httpx.ASGITransport(self.apps[shard.name]))
 
 
 @contextlib.asynccontextmanager
@@ -200,7 +200,7 @@ async def test_a_file_that_is_unfit_changes_nothing(tmp_path: Path, text, words)
     path.write_text(GATEWAY + NORTH + SOUTH)
     nodes = Nodes()
     if "absent" in text:
-        nodes.connect = Upstream
+        nodes.connect = Upstream.of_shard
     async with serving(load_gateway_file(path), nodes) as (gateway, url), httpx.AsyncClient(base_url=url) as http:
         path.write_text(text)
         with capture_logs() as logged:

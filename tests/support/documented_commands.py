@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from pathlib import Path
 
-PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103, 9101, 9102, 9103)
+PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103, 9101, 9102, 9103, 8100)
 SHIPPED: Final = ("local-3", "power", "prediction", "spot", "tls-3")
 BLOCK_TIMEOUT_S: Final = 60.0
 SMALL_RESERVE_BYTES: Final = 1 << 20
@@ -209,6 +209,8 @@ class Reader:
 
     def _with_own_ports(self, text: str) -> str:
         text = text.replace("raftbook sandbox", "raftbook sandbox --port 8101")
+        text = text.replace("instance start", "instance start --listen 127.0.0.1:8100")
+        text = re.sub(r"instance (status|compare)", r"\g<0> --url http://127.0.0.1:8100", text)
         return re.sub("|".join(self._ports), lambda match: self._ports[match.group()], text)
 
     def _environment(self) -> dict[str, str]:

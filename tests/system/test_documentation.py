@@ -10,14 +10,18 @@ import pytest
 from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.support.documented_commands import reader, steps_of
 
+NODES_READY = "for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"
+INSTANCE_READY = "curl -sf http://127.0.0.1:8100/readyz"
 PAGES = {
+    ("README.md",): NODES_READY,
     (
         "docs/quick-start.md",
         "docs/python-client.md",
         "docs/reference/websocket.md",
         "docs/reference/binary.md",
         "docs/order-files.md",
-    ): ("for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"),
+        "docs/check-the-venue.md",
+    ): NODES_READY,
     ("docs/money.md", "docs/binance/index.md", "docs/linked-orders.md"): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/group.md",): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/schedules.md", "docs/contracts.md"): "curl -sf http://127.0.0.1:8101/readyz",
@@ -37,6 +41,6 @@ def test_pages_do_what_they_say(pages, ready, tmp_path):
         assert found, f"{page} has no marked block; were its markers lost?"
     with reader(tmp_path / "reader") as reading:
         for how, following in itertools.groupby(itertools.chain(*steps.values()), lambda step: step.how):
-            reading.follow_all(list(following))
+            reading.follow_all(alike := list(following))
             if how == "in the background":
-                reading.wait_until(ready)
+                reading.wait_until(INSTANCE_READY if "instance start" in alike[0].text else ready)

@@ -190,18 +190,21 @@ class _Member(msgspec.Struct):
 
 class _Members(msgspec.Struct):
     nodes: list[_Member]
+    is_instance: bool = False
 
 
 def urls_of_members(answer: Answer) -> list[str]:
     """The URLs of all nodes in an answer to GET /v1/cluster, with the scheme of the URL that answered.
 
+    An instance gives none, so that its clients do not leave it without a word.
+
     Raises ProblemError if the answer lists no nodes.
     """
     try:
-        members = msgspec.convert(answer.document, _Members).nodes
+        cluster = msgspec.convert(answer.document, _Members)
     except msgspec.ValidationError as error:
         raise ProblemError(
             200, "unexpected_answer", f"{answer.url} did not list the nodes of its cluster: {error}"
         ) from error
     scheme = answer.url.partition("://")[0]
-    return [f"{scheme}://{member.api_address}" for member in members]
+    return [f"{scheme}://{member.api_address}" for member in cluster.nodes if not cluster.is_instance]

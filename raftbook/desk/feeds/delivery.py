@@ -291,6 +291,14 @@ class Delivery:
             self._begin(subscription, head)
         return True
 
+    def start_again(self) -> None:
+        """Sends every subscriber a snapshot. Call this if what they have got may be false."""
+        for group in self._groups.values():
+            group.head = -1
+            group.forget_blocks()
+            for subscription in list(group.members):
+                self._join(subscription)
+
     def unsubscribe(self, subscription: Subscription) -> None:
         group = subscription.group
         group.members.pop(subscription, None)

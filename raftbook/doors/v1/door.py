@@ -34,6 +34,8 @@ from raftbook.doors.v1.http.order_reads import OrderReadHandlers
 from raftbook.doors.v1.page import page_routes
 from raftbook.doors.v1.shards.endpoints import ShardHandlers
 from raftbook.doors.v1.signed.notes import VoterHandlers
+from raftbook.doors.v1.signed.receipts import ReceiptHandlers
+from raftbook.doors.v1.signed.tape import TapeHandlers
 from raftbook.doors.v1.stream.session import Stream
 from raftbook.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.doors.v1.venue.instruments import InstrumentHandlers
@@ -63,11 +65,11 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     endpoints = [
         *command_routes(desk),
         *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),
-        *routes_of(VoterHandlers(desk, service)),
+        *routes_of(VoterHandlers(desk, service), TapeHandlers(desk, service), ReceiptHandlers(desk, service)),
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]
-    return door_with(routes, partial(with_node_headers, service))
+    return door_with(routes, partial(with_node_headers, service, service.config.cluster.name))
 
 
 def door_of_gateway(desk: ShardDesk, *sources: Metrics) -> Door:

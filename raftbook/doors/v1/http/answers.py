@@ -134,6 +134,8 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 
     `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
+
+    A participant's instance adds `is_instance`.
     """
 
     name: str
@@ -142,6 +144,7 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     quorum: bool
     feature_level: Count | UnsetType = UNSET
     voters: list[str] | UnsetType = UNSET
+    is_instance: Literal[True] | UnsetType = UNSET
     next_vote: str | UnsetType = UNSET
     kept_out: dict[str, str] | UnsetType = UNSET
     different_settings: dict[str, dict[str, str]] | UnsetType = UNSET
@@ -293,6 +296,14 @@ class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
 
 class Alive(Struct, kw_only=True, forbid_unknown_fields=True):
     status: Literal["alive"]
+
+
+class TapeBlocks(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The `hashes` of the blocks from `first` on, in base64. The node has sealed `size` blocks."""
+
+    first: Count
+    size: Count
+    hashes: list[str]
 
 
 class Ready(Struct, kw_only=True, forbid_unknown_fields=True):

@@ -111,6 +111,14 @@ class ClusterHandlers(Handlers):
         service = self._service
         return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}
 
+    @Endpoint("GET", "/v1/key", (documents.ApiKey,), "API keys", problems=({400: ("no_keys",)},))
+    async def own_key(self, request: Request, _: Query) -> Answer:
+        """The key of this request: its role and its accounts."""
+        record = caller_of(request.scope).record
+        if record is None:
+            raise ProblemError(400, "no_keys", "no keys are required here, so a request has none")
+        return Answer(record_to_json(record), None)
+
     @read_endpoint("/v1/keys", list[documents.ApiKey], role=Role.ADMIN, tag="API keys")
     async def list_keys(self, _: Request, query: Query) -> Answer:
         """All keys, including revoked ones, in the order in which they were created."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, Literal
 
 from msgspec import Raw, structs
@@ -65,7 +66,7 @@ PAGE: Final = (
 _ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the oldest first.", minimum=1)
 _CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
 _CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
-_OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
+OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
 _TAG: Final = "History"
 _What = Literal["trades", "fills", "orders", "transfers", "settlements"]
 
@@ -142,35 +143,9 @@ class HistoryHandlers(Handlers):
         with each other, the trade has two fills.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(self._desk, query, "fills", self._fill, accounts=accounts)
-
-    def _fill(self, answer: Found) -> Json:
-        """One side of a trade, as the owner of the order sees it."""
-        trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
-        instrument = self._reads.state.exchange.instruments[trade.symbol]
-        bought = (trade.taker_side is Side.BUY) == is_taker
-        json: Json = {
-            "trade_id": trade.trade_id,
-            "log_index": trade.log_index,
-            "timestamp": trade.timestamp,
-            "symbol": trade.symbol,
-            "account": trade.taker_account if is_taker else trade.maker_account,
-            "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
-            "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
-            "side": (Side.BUY if bought else Side.SELL).label,
-            "price": price_text(trade.price, instrument),
-            "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
-            "liquidity": "taker" if is_taker else "maker",
-        }
-        if (fee := fee_of(trade, instrument, is_taker=is_taker)) is not None:
-            json["fee"], json["fee_asset"] = number_text(fee[0]), fee[1]
-        if trade.auction:
-            json["auction"] = True
-        if answer.note & CLOSES:
-            json["closes_order"] = True
-        if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
-            json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
-        return json
+        return await answer_from_history(
+            self._desk, query, "fills", partial(fill_document, reads=self._reads), accounts=accounts
+        )
 
     @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_trades(self, request: Request, query: Query) -> Answer:
@@ -216,7 +191,7 @@ class HistoryHandlers(Handlers):
         )
 
     @read_endpoint(
-        "/v1/ledger", list[documents.LedgerLine], query=(_OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
+        "/v1/ledger", list[documents.LedgerLine], query=(OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
     )
     async def list_ledger(self, request: Request, query: Query) -> Answer:
         """Every movement of one account's money, with the balance after it: trades, fees, transfers, settlements.
@@ -257,6 +232,35 @@ class HistoryHandlers(Handlers):
             checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
             document["checksum"] = checksum if found.through >= first else None
         return Answer(document, log_index)
+
+
+def fill_document(answer: Found, reads: Reads) -> Json:
+    """One side of a trade, as the owner of the order sees it."""
+    trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
+    instrument = reads.state.exchange.instruments[trade.symbol]
+    bought = (trade.taker_side is Side.BUY) == is_taker
+    json: Json = {
+        "trade_id": trade.trade_id,
+        "log_index": trade.log_index,
+        "timestamp": trade.timestamp,
+        "symbol": trade.symbol,
+        "account": trade.taker_account if is_taker else trade.maker_account,
+        "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
+        "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
+        "side": (Side.BUY if bought else Side.SELL).label,
+        "price": price_text(trade.price, instrument),
+        "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
+        "liquidity": "taker" if is_taker else "maker",
+    }
+    if (fee := fee_of(trade, instrument, is_taker=is_taker)) is not None:
+        json["fee"], json["fee_asset"] = number_text(fee[0]), fee[1]
+    if trade.auction:
+        json["auction"] = True
+    if answer.note & CLOSES:
+        json["closes_order"] = True
+    if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
+        json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
+    return json
 
 
 def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
@@ -35,6 +36,7 @@ from raftbook.json_format.numbers import price_text
 from raftbook.json_format.views import listing_writer
 from raftbook.market_data.candles import CANDLE_INTERVALS
 from raftbook.server.formats.slices import SMALL_READING, Items
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
 
@@ -85,28 +87,8 @@ class MarketHandlers(Handlers):
         If the instrument is not trading, the book has its `status`. During an auction it also has the `indication`, and
         the sides may cross.
         """
-        symbol, level = query["symbol"], query["level"]
-        depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
         await settle_read(self._desk, query)
-        book = self._reads.state.exchange.books[symbol]
-        if level == 2:
-            size = len(book.bids.levels) + len(book.asks.levels)
-        else:
-            # A book with more levels than these is large anyway.
-            levels = [level for side in (book.bids, book.asks) for level in side.best_levels(SMALL_READING)]
-            size = sum(level.order_count for level in levels)
-        return Reading(min(size, 2 * depth), lambda: self._book(symbol, level, depth))
-
-    async def _book(self, symbol: str, level: int, depth: int) -> Answer:
-        state = self._reads.state
-        book = state.exchange.books[symbol]
-        instrument = book.instrument
-        bids, asks = state.exchange.depth(symbol, depth if level == 2 else 0)
-        document = book_to_json(symbol, state.index, bids, asks, instrument, book.status, book.indication)
-        if level == 3:
-            document["bids"] = _resting(book.bids, depth, instrument)
-            document["asks"] = _resting(book.asks, depth, instrument)
-        return Answer(document, state.index)
+        return read_book(lambda: self._reads.state, query)
 
     @read_endpoint(
         "/v1/trades/{symbol}",
@@ -196,6 +178,31 @@ class MarketHandlers(Handlers):
             )
         except NotReadyError:
             return Days({})
+
+
+def read_book(state: Callable[[], StateMachine | Feed], query: Query) -> Reading:
+    """The answer to GET /v1/book, from a state that has the symbol."""
+    symbol, level = query["symbol"], query["level"]
+    depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
+    book = state().exchange.books[symbol]
+    if level == 2:
+        size = len(book.bids.levels) + len(book.asks.levels)
+    else:
+        # A book with more levels than these is large anyway.
+        levels = [level for side in (book.bids, book.asks) for level in side.best_levels(SMALL_READING)]
+        size = sum(level.order_count for level in levels)
+    return Reading(min(size, 2 * depth), lambda: _book(state(), symbol, level, depth))
+
+
+async def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int) -> Answer:
+    book = state.exchange.books[symbol]
+    instrument = book.instrument
+    bids, asks = state.exchange.depth(symbol, depth if level == 2 else 0)
+    document = book_to_json(symbol, state.index, bids, asks, instrument, book.status, book.indication)
+    if level == 3:
+        document["bids"] = _resting(book.bids, depth, instrument)
+        document["asks"] = _resting(book.asks, depth, instrument)
+    return Answer(document, state.index)
 
 
 def _is_over(book: OrderBook) -> bool:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Protocol
 from urllib.parse import quote
 
 from starlette.types import ASGIApp, Scope
 
-from raftbook.desk.service import Node
 from raftbook.errors import NotReadyError, ProblemError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
 from raftbook.server.formats.headers import header_of
@@ -41,8 +40,23 @@ _MARKET_PATHS: Final = (
 """Answers about the node itself and its cluster are never out of date."""
 
 
-def with_node_headers(service: Node, app: ASGIApp) -> ASGIApp:
-    cluster = quote(service.config.cluster.name)
+class Node(Protocol):
+    """What the headers tell of a node, or of an instance. See `NodeService`."""
+
+    @property
+    def origin(self) -> str: ...
+    @property
+    def cluster_id(self) -> str | None: ...
+    @property
+    def earlier_cluster_ids(self) -> tuple[str, ...]: ...
+    @property
+    def log_time_now(self) -> int: ...
+    @property
+    def stale_since(self) -> int | None: ...
+
+
+def with_node_headers(service: Node, cluster_name: str, app: ASGIApp) -> ASGIApp:
+    cluster = quote(cluster_name)
 
     def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
         """The node and its start, which clients include in signatures, and the cluster. Its own clients learn more."""

@@ -54,44 +54,13 @@ _CURSOR: Final = re.compile(r"([a-z0-9-]{1,24}):([0-9]{1,19})", re.ASCII)
 _ADDED_UP: Final = ("submissions_executed", "orders_accepted", "trades_executed")
 
 
-class ShardHandlers:
+class ForwardingHandlers:
+    """Passes commands on. A participant's instance does so too."""
+
     def __init__(self, shards: Shards, limits: LimitsConfig) -> None:
         self._shards = shards
         self._map = shards.map
         self._limits = limits
-
-    def routes(self) -> list[EndpointRoute]:
-        routes = []
-        query: tuple[Parameter, ...]
-        for declared in COMMAND_ENDPOINTS:
-            op = str(declared.command)
-            if op == MANY:
-                routes.append(_as_on_nodes(declared, self._commands))
-            elif op not in OF_ONE_CLUSTER:
-                query = (_SHARD,) if op in (*NAMING_AN_ORDER, *OF_EVERY_SHARD) else ()
-                routes.append(_as_on_nodes(declared, partial(self._command, op), *query))
-        market, history, orders = MarketHandlers, HistoryHandlers, OrderReadHandlers
-        reads: list[tuple[Handler, tuple[Parameter, ...], tuple[Callable[..., Any], ...]]] = [
-            (self._of_symbol, (), (market.book, market.trades, market.candles, market.list_candles)),
-            (self._of_shard, (_SHARD,), (history.list_fills, history.list_trades, history.list_transfers)),
-            (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements)),
-            (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
-            (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
-            (self._list, (), (HoldingHandlers.money,)),
-            (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
-            (self._tickers, (), (market.tickers,)),
-            (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
-            (self._order, (SYMBOL, _SHARD), (orders.get_order,)),
-            (self._submission, (), (orders.submission,)),
-            (self._alive, (), (ClusterHandlers.alive,)),
-            (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
-        ]
-        for handler, query, originals in reads:
-            for original in originals:
-                routes += [_as_on_nodes(declared, handler, *query) for declared in declarations_of(original)]
-        return [*routes, *routes_of(self)]
-
-    # ---------------------------------------------------------------- commands
 
     async def _command(self, op: str, request: Request, query: Query) -> Answer | Response:
         wait_s = query.submission_wait_s()
@@ -110,7 +79,40 @@ class ShardHandlers:
     async def _commands(self, request: Request, query: Query) -> Answer:
         wait_s = query.submission_wait_s()
         commands = await read_array(request, self._limits, lambda element: fields_from_json(bytes(element)))
-        return _answer_with(await self._shards.submit(commands, wait_s), None)
+        return answer_with(await self._shards.submit(commands, wait_s), None)
+
+
+class ShardHandlers(ForwardingHandlers):
+    def routes(self) -> list[EndpointRoute]:
+        routes = []
+        query: tuple[Parameter, ...]
+        for declared in COMMAND_ENDPOINTS:
+            op = str(declared.command)
+            if op == MANY:
+                routes.append(as_on_nodes(declared, self._commands))
+            elif op not in OF_ONE_CLUSTER:
+                query = (_SHARD,) if op in (*NAMING_AN_ORDER, *OF_EVERY_SHARD) else ()
+                routes.append(as_on_nodes(declared, partial(self._command, op), *query))
+        market, history, orders = MarketHandlers, HistoryHandlers, OrderReadHandlers
+        reads: list[tuple[Handler, tuple[Parameter, ...], tuple[Callable[..., Any], ...]]] = [
+            (self._of_symbol, (), (market.book, market.trades, market.candles, market.list_candles)),
+            (self._of_shard, (_SHARD,), (history.list_fills, history.list_trades, history.list_transfers)),
+            (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements)),
+            (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
+            (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
+            (self._list, (), (HoldingHandlers.money,)),
+            (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
+            (self._tickers, (), (market.tickers,)),
+            (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
+            (self._order, (SYMBOL, _SHARD), (orders.get_order,)),
+            (self._submission, (), (orders.submission,)),
+            (self._alive, (), (ClusterHandlers.alive,)),
+            (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
+        ]
+        for handler, query, originals in reads:
+            for original in originals:
+                routes += [as_on_nodes(declared, handler, *query) for declared in declarations_of(original)]
+        return [*routes, *routes_of(self)]
 
     # ---------------------------------------------------------------- reads of one shard
 
@@ -173,7 +175,7 @@ class ShardHandlers:
         reports = [qualified(shard, report) for report in found]
         for report in reports:
             upstream.told(report)
-        told = _answer_with(reports, answer.log_index or None)
+        told = answer_with(reports, answer.log_index or None)
         return told if isinstance(answer.document, list) else told._replace(document=reports[0])
 
     # ---------------------------------------------------------------- reads of all shards
@@ -309,13 +311,13 @@ class ShardHandlers:
         return dict(zip(self._map.names, await asyncio.gather(*map(ask, self._map.names)), strict=True))
 
 
-def _as_on_nodes(declared: Endpoint, handler: Handler, *query: Parameter) -> EndpointRoute:
+def as_on_nodes(declared: Endpoint, handler: Handler, *query: Parameter) -> EndpointRoute:
     """The route of a node's endpoint, for `handler`. `query` replaces parameters, or adds some."""
     parameters = by_name(*declared.query, *query)
     return EndpointRoute(replace(declared, query=tuple(parameters.values())), handler)
 
 
-def _answer_with(reports: list[Json], log_index: int | None) -> Answer:
+def answer_with(reports: list[Json], log_index: int | None) -> Answer:
     return Answer(reports, log_index, 202 if any(report["status"] == "pending" for report in reports) else 200)
 
 
@@ -349,4 +351,7 @@ def _refusal(report: Json) -> RaftbookError:
         return InvalidCommandError(detail, str(field) if field is not None else None)
     if report["reason"] == WrongSymbolError.code:
         return WrongSymbolError(detail, "symbol")
-    return ProblemError(403, str(report["reason"]), detail, members={"shard": report["shard"]})
+    members = {"shard": report["shard"]} if "shard" in report else {}
+    return ProblemError(
+        409 if report["reason"] == NotEnabledError.code else 403, str(report["reason"]), detail, members=members
+    )

@@ -26,7 +26,7 @@ from raftbook.doors.v1.reading.query import (
 )
 from raftbook.doors.v1.stream.answers import CborId
 from raftbook.errors import InvalidCommandError, ProblemError
-from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
+from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel, TapeChannel
 from raftbook.feed.channels import MARKET_CHANNELS
 from raftbook.json_format import (
     MAX_COMMAND_JSON_BYTES,
@@ -36,7 +36,7 @@ from raftbook.json_format import (
 )
 from raftbook.json_format.form_reader import command_from_values
 from raftbook.json_format.forms import Form, form_of
-from raftbook.json_format.market import BALANCES, ORDERS, POSITIONS
+from raftbook.json_format.market import BALANCES, ORDERS, POSITIONS, TAPE
 from raftbook.near_names import nearest
 from raftbook.server.formats.frames import Encoding
 from raftbook.server.formats.problems import malformed
@@ -45,7 +45,7 @@ from raftbook.vocabulary.fields import alternatives
 MAX_REQUEST_ID_BYTES: Final = 256
 
 _CHANNEL: Final = (
-    choice_parameter("channel", "What to hear of.", (*MARKET_CHANNELS, ORDERS, BALANCES, POSITIONS))._replace(
+    choice_parameter("channel", "What to hear of.", (*MARKET_CHANNELS, ORDERS, BALANCES, POSITIONS, TAPE))._replace(
         required=True
     ),
     SYMBOL,
@@ -186,6 +186,10 @@ def channel_in(fields: Mapping[str, Any]) -> Channel:
         malformed(
             "account", f"only the channels orders, balances and positions take an account; leave it out for {name}"
         )
+    if name == TAPE:
+        if symbol is not None:
+            malformed("symbol", "the tape has all instruments; leave it out")
+        return TapeChannel()
     if symbol is None:
         malformed("symbol", f'missing; name the instrument, as in {{"channel":"{name}","symbol":"ACME"}}')
     return MarketChannel(name, symbol)

@@ -15,6 +15,7 @@ import { byId, element, everyFrame, setText } from "./basics/dom.js";
 import { formatUnits, grouped, parseUnits } from "./basics/format.js";
 import { Balances, Costs, Positions } from "./trading/funds.js";
 import { Instrument } from "./market/instrument.js";
+import { showConfirmed } from "./frame/instance.js";
 import { startKeyDialog } from "./frame/key_dialog.js";
 import { Ladder } from "./market/ladder.js";
 import { takeLink } from "./frame/link.js";
@@ -24,6 +25,7 @@ import { asNo, describe, Ticket } from "./trading/order_entry.js";
 import { OwnOrders } from "./trading/own_orders.js";
 import { OwnOrdersView } from "./trading/own_orders_view.js";
 import { inWords, keyProblem } from "./basics/reasons.js";
+import { saveReceipt } from "./trading/receipts.js";
 import { startShortcuts } from "./frame/shortcuts.js";
 import { Credentials } from "./connection/signing.js";
 import { Steering } from "./frame/steering.js";
@@ -87,6 +89,7 @@ const ordersView = new OwnOrdersView(
     replace: (order, change) => commands.replace(order, change, instruments.get(order.symbol)),
     cancelAll: confirmCancelAll,
     loadEnded,
+    saveReceipt: (fill) => saveReceipt(api, nodes, account, fill.trade_id),
   },
   instrumentOf,
 );
@@ -497,6 +500,7 @@ function toTicket(side) {
 }
 
 const clusterView = new ClusterView(api, nodes, stream, (cluster, error) => {
+  showConfirmed(api, cluster);
   if (cluster === null) showProblem(error);
   else showSingleNode(cluster.nodes.length === 1);
 });

@@ -11,7 +11,12 @@ const KEPT_MS = 60_000;
 export function saveCsv(name, { texts, numbers }, rows) {
   const columns = [...texts, ...numbers];
   const lines = [columns, ...rows.map((row) => columns.map((column) => cell(row[column] ?? "", numbers.includes(column))))];
-  const url = URL.createObjectURL(new Blob(lines.map((line) => `${line.join(",")}\n`), { type: "text/csv" }));
+  save(name, lines.map((line) => `${line.join(",")}\n`), "text/csv");
+}
+
+/** Lets the browser save a file of these pieces of text. */
+export function save(name, pieces, type) {
+  const url = URL.createObjectURL(new Blob(pieces, { type }));
   element("a", { href: url, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(url), KEPT_MS);
 }

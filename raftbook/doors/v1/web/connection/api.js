@@ -90,7 +90,8 @@ export class Api {
     const response = await this.#fetch(node, target, { headers: await this.#credentials.headers(node.incarnation, "GET", target) });
     if (!response.ok) throw new Refused(response.status, await problemOf(response), key);
     const logIndex = Number(response.headers.get("Raftbook-Log-Index"));
-    return { document: await response.json(), node, logIndex, nextCursor: response.headers.get("Raftbook-Next-Cursor") };
+    const isNote = response.headers.get("Content-Type")?.startsWith("text/plain");
+    return { document: await (isNote ? response.text() : response.json()), node, logIndex, nextCursor: response.headers.get("Raftbook-Next-Cursor") };
   }
 
   async #fetch(node, target, request) {

@@ -67,6 +67,7 @@ export function showConnection({ phase, node, reason, latencyMs, staleSince, unr
   if (isReplaced) return "The exchange was restored or replaced, and may lack your latest orders and trades. Reload the page to see it.";
   if (unreachable) return `No node answers. Trying again …${waiting} Prices may be out of date.`;
   if (phase === "locked") return `${keyProblem(reason, key)} Enter a key with the key button.`;
+  if (staleSince !== null && !byId("confirmed").hidden) return `Prices may be out of date: the voters have confirmed nothing since ${showTime(staleSince)}.${waiting}`;
   if (staleSince !== null) return `Prices may be out of date: most nodes have been unreachable since ${showTime(staleSince)}.${waiting}`;
   return null;
 }

@@ -147,6 +147,12 @@ export class OwnOrdersView {
     (price ?? quantity).select();
   }
 
+  #receiptButton(fill) {
+    const button = element("button", { type: "button", class: "quiet", title: "Save a receipt that the voters have signed" }, "Receipt");
+    button.addEventListener("click", () => this.#actions.saveReceipt(fill));
+    return button;
+  }
+
   #renderFills() {
     const { fills } = this.#orders;
     setText(byId("fill-count"), String(fills.length));
@@ -167,6 +173,7 @@ export class OwnOrdersView {
           element("td", { class: "number" }, grouped(fill.quantity)),
           element("td", { class: "soft" }, fill.auction ? "Auction" : fill.role === "maker" ? "Maker" : "Taker"),
           element("td", { class: "number soft" }, String(fill.order_id)),
+          element("td", { class: "number" }, this.#receiptButton(fill)),
         ),
       ),
     );

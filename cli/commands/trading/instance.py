@@ -1,0 +1,146 @@
+"""`raftbook instance …`: a participant's own order book, which checks the venue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access, open_client, talk
+from cli.common.notes import read_note
+from cli.display.errors import ExitCode, tell
+from cli.display.output import print_result
+from raftbook.errors import NoQuorumError, NotHeldError, ProblemError, RaftbookError, VenueFaultError
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+app = typer.Typer(help="Run your own order book, trade through it, and check the venue.", no_args_is_help=True)
+
+LISTEN: Final = "127.0.0.1:8100"
+_VENUE_FAULT: Final = 70
+
+
+@contextmanager
+def _exit_codes() -> Iterator[None]:
+    """70 if the venue is at fault, and 3 if the matter is undecided."""
+    try:
+        yield
+    except RaftbookError as error:
+        if isinstance(error, VenueFaultError) or error.code == "history_forked":
+            tell(f"{error.code}: {error}")
+            raise typer.Exit(_VENUE_FAULT) from error
+        if error.code in (NoQuorumError.code, NotHeldError.code):
+            tell(str(error))
+            raise typer.Exit(ExitCode.OUTCOME_UNKNOWN) from error
+        if isinstance(error, ProblemError) and error.code == "no_such_endpoint":
+            raise RaftbookError(f"this is not an instance; give the --url of yours, such as http://{LISTEN}") from error
+        raise
+
+
+def _at_instance(context: typer.Context, access: Access) -> Access:
+    source = context.get_parameter_source("url")
+    return access._replace(url=f"http://{LISTEN}") if source is not None and source.name == "DEFAULT" else access
+
+
+@app.command()
+@options.grouped
+def start(
+    *,
+    listen: str = options.text(
+        "--listen", "HOST:PORT", "The address of the page and the API; loopback only.", default=LISTEN
+    ),
+    data_dir: str = options.text(
+        "--data-dir", "FOLDER", "Where it keeps what the voters have confirmed.", default="instance"
+    ),
+    voters: Annotated[
+        Path | None,
+        typer.Option(
+            "--voters",
+            metavar="FILE",
+            parser=Path,
+            help="The list of voters that the operator has published. Default: the first that the venue shows.",
+        ),
+    ] = None,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Runs your own instance of the order book until SIGTERM or Ctrl-C. `--url` names a node of the venue.
+
+    It repeats every trade with the real engine, and has the voters confirm what it has seen. It serves the trading
+    page, `/v1` and the stream to clients that show its key, and forwards their orders.
+
+    The exit code is 70 if the venue has signed something false, or is no longer the same. It is 3 if no majority of the
+    voters answers at the start.
+    """
+    from raftbook.notary.voters import Voters
+    from raftbook.process.instance import run
+    from raftbook.sharding.shards import TIMEOUT_S
+
+    del output  # An instance's output is its log, on standard error.
+    trusted = None if voters is None else read_note(voters, Voters.parse)
+    with _exit_codes():
+        run(partial(open_client, access, timeout_s=TIMEOUT_S), access.api_key, listen, Path(data_dir), trusted)
+
+
+@app.command()
+@options.grouped
+def status(context: typer.Context, *, access: Access, output: options.Output = None) -> None:
+    """Shows what the voters have confirmed to an instance, and the periods that it has not checked.
+
+    `--url` names the instance, by default at port 8100. The exit code is 3 while its books are stale.
+    """
+    with _exit_codes():
+        found = cast(
+            "dict[str, Any]", talk(_at_instance(context, access), lambda client: client.get("/v1/instance")).document
+        )
+    print_result(found, output, _status_table)
+    if found["status"] != "confirmed":
+        raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
+
+
+def _status_table(found: dict[str, Any]) -> Table:
+    from cli.display.tables import facts, utc_time
+
+    confirmed = found["confirmed"]
+    rows = [
+        ("status", found["status"] if found["problem"] is None else f"{found['status']}: {found['problem']}"),
+        ("cluster", found["cluster_id"]),
+        ("tape from", found["node_url"] or "no node"),
+        ("confirmed", f"{confirmed['size']:,} blocks, signed by {', '.join(confirmed['signed_by'])}"),
+        ("root", confirmed["root"]),
+        ("record", f"from block {found['first_block']:,} on"),
+        ("own fills of", ", ".join(found["checked_accounts"]) or "no account"),
+    ]
+    for number, period in enumerate(found["unchecked"], 1):
+        times = f"{utc_time(period['from_time'])} to {utc_time(period['to_time'])}"
+        rows.append((f"unchecked {number}", f"blocks {period['from_block']:,} to {period['to_block'] - 1:,}, {times}"))
+    rows += [(f"earlier record {number}", path) for number, path in enumerate(found["earlier_records"], 1)]
+    return facts("Instance", dict(rows))
+
+
+@app.command()
+@options.grouped
+def compare(
+    context: typer.Context,
+    file: Annotated[Path, typer.Argument(metavar="FILE", parser=Path, help="The `checkpoint` of another instance.")],
+    *,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Compares another participant's checkpoint with the history of your instance.
+
+    `--url` names the instance, by default at port 8100. The exit code is 3 if the checkpoint is outside its record. It
+    is 70 if the venue has shown the two of you different histories; the instance then saves both, and stops.
+    """
+    from raftbook.notary.checkpoints import Checkpoint
+
+    note = read_note(file, Checkpoint.parse).note.format()
+    with _exit_codes():
+        size = talk(_at_instance(context, access), lambda client: client.compare_checkpoint(note))
+    print_result({"status": "same", "size": size}, output, lambda _: f"the same history, up to block {size:,}")

@@ -1,0 +1,63 @@
+"""`raftbook receipt …`: what a majority of the voters signs, and anybody can check."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from cli.common import options
+from cli.common.access import Access
+from cli.common.notes import collect, print_note, read_note
+from cli.display.output import print_result
+
+app = typer.Typer(help="Get a fill or a balance signed by the voters, and check it offline.", no_args_is_help=True)
+
+_ACCOUNT: Final = "The account. It may be left out if your key is for only one."
+
+
+@app.command()
+@options.grouped
+def fill(
+    trade_id: Annotated[int, typer.Argument(metavar="TRADE_ID", min=1, help="As `raftbook fills` shows it.")],
+    *,
+    account: str | None = options.text("--account", "ACCOUNT", _ACCOUNT),
+    access: Access,
+    output: options.OutputOfNote = None,
+) -> None:
+    """Prints the receipt of your fill in a trade. The exit code is 3 if no majority of the voters answers."""
+    print_note(collect(access, lambda client: client.fill_receipt(trade_id, account)), output)
+
+
+@app.command()
+@options.grouped
+def balance(
+    *,
+    at: int | None = options.text(
+        "--at", "TIME", "Count what happened before this time. Default: now.", parser=options.bound
+    ),
+    account: str | None = options.text("--account", "ACCOUNT", _ACCOUNT),
+    access: Access,
+    output: options.OutputOfNote = None,
+) -> None:
+    """Prints the receipt of what an account has. The exit code is 3 if no majority of the voters answers."""
+    print_note(collect(access, lambda client: client.balance_receipt(account, before=at)), output)
+
+
+@app.command()
+def check(
+    file: Annotated[Path, typer.Argument(metavar="FILE", parser=Path, help="The receipt.")],
+    voters: Annotated[
+        Path, typer.Option("--voters", metavar="FILE", parser=Path, help="The list of voters of the receipt's time.")
+    ],
+    output: options.Output = None,
+) -> None:
+    """Checks a receipt offline, and prints what is signed. The exit code is 1 if it is not valid."""
+    from raftbook.notary.receipts import check_receipt
+    from raftbook.notary.voters import Voters
+
+    trusted = read_note(voters, Voters.parse).format()
+    text, signers = read_note(file, lambda content: check_receipt(content, trusted))
+    shown = f"{text}\nvalid: signed by {', '.join(signers)}"
+    print_result({"valid": True, "signed_by": signers, "text": text}, output, lambda _: shown)

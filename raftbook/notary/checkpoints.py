@@ -1,0 +1,41 @@
+"""Checkpoints of the tape, as C2SP specifies them (https://c2sp.org/tlog-checkpoint).
+
+    raftbook/9fe7b0530ab9e44b873a0ac3f88be8c5
+    1204
+    CsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=
+
+The lines are the cluster's id, the number of blocks, and the root of their tree.
+"""
+
+from __future__ import annotations
+
+import re
+from base64 import b64decode, b64encode
+from typing import Final, NamedTuple
+
+from raftbook.errors import InvalidNoteError
+from raftbook.notary.notes import Note
+
+_TEXT: Final = re.compile(r"raftbook/([0-9a-f]{32})\n(0|[1-9][0-9]{0,17})\n([A-Za-z0-9+/]{43}=)\n")
+
+
+def checkpoint_text(cluster_id: str, size: int, root: bytes) -> str:
+    return f"raftbook/{cluster_id}\n{size}\n{b64encode(root).decode()}\n"
+
+
+class Checkpoint(NamedTuple):
+    """A signed checkpoint. Believe it only after `Voters.check` of its `note`."""
+
+    cluster_id: str
+    size: int
+    root: bytes
+    note: Note
+
+    @classmethod
+    def parse(cls, data: str | bytes) -> Checkpoint:
+        """Raises InvalidNoteError."""
+        note = Note.parse(data)
+        match = _TEXT.fullmatch(note.text)
+        if match is None:
+            raise InvalidNoteError("this is not a checkpoint; expected the file `checkpoint` of an instance's folder")
+        return cls(match[1], int(match[2]), b64decode(match[3]), note)

@@ -1,0 +1,63 @@
+"""Receipts: a fill or a balance, which a majority of the voters has signed.
+
+    raftbook-receipt-v1
+    cluster 9fe7b0530ab9e44b873a0ac3f88be8c5
+    account alice
+    before 1798383433746986108
+    balance USD 99960232.3866
+
+A balance receipt lists each asset that is not zero, sorted. A fill receipt has the fields of GET /v1/fills, one per
+line. If the account has traded with itself, it has both fills, the maker's first.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+
+from raftbook.errors import InvalidNoteError
+from raftbook.notary.notes import Note
+from raftbook.notary.voters import CLUSTER_LINE, Voters
+
+_TITLE: Final = "raftbook-receipt-v1"
+_HEAD: Final = re.compile(f"{_TITLE}\n{CLUSTER_LINE}")
+_FILL_FIELDS: Final = (
+    *("trade_id", "log_index", "timestamp", "symbol", "account", "order_id", "client_order_id", "side", "price"),
+    *("quantity", "liquidity", "fee", "fee_asset", "auction", "closes_order", "closed_quantity"),
+)
+"""Frozen. A field that fills get later is not signed."""
+
+
+def _text(cluster_id: str, lines: Iterable[tuple[str, object]]) -> str:
+    return f"{_TITLE}\ncluster {cluster_id}\n" + "".join(f"{name} {value}\n" for name, value in lines)
+
+
+def fill_text(cluster_id: str, fills: Iterable[Mapping[str, object]]) -> str:
+    fields = [(name, fill[name]) for fill in fills for name in _FILL_FIELDS if name in fill]
+    return _text(cluster_id, [(name, "true" if value is True else value) for name, value in fields])
+
+
+def balance_text(cluster_id: str, account: str, before: int, balances: Mapping[str, str]) -> str:
+    lines = [("balance", f"{asset} {amount}") for asset, amount in sorted(balances.items())]
+    return _text(cluster_id, [("account", account), ("before", before), *lines])
+
+
+class Receipt(NamedTuple):
+    """What a valid receipt says: its `text`, and the ids of the voters that have signed it."""
+
+    text: str
+    signers: tuple[str, ...]
+
+
+def check_receipt(receipt: str | bytes, voters: str | bytes) -> Receipt:
+    """Checks a receipt against the list of voters of its time, offline.
+
+    Raises InvalidNoteError if it was changed, is above 64 KiB or of another cluster, or lacks a majority's signatures.
+    """
+    note, trusted = Note.parse(receipt), Voters.parse(voters)
+    head = _HEAD.match(note.text)
+    if head is None:
+        raise InvalidNoteError("this is not a receipt; expected the output of `raftbook receipt fill` or `balance`")
+    trusted.check_cluster(head[1], "the receipt")
+    return Receipt(note.text, trusted.check(note))

@@ -1,0 +1,94 @@
+"""Participants' instances under load: whether one keeps up with the cluster, and what a hundred cost a node."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import AsyncExitStack, closing
+from typing import Final
+
+from structlog.testing import capture_logs
+
+from raftbook.client import RaftbookClient
+from raftbook.instance.auditor import Auditor
+from raftbook.instance.folder import InstanceFolder
+from raftbook.process.running import raise_descriptor_limit
+from raftbook_bench.kit.load import Load, run_load
+from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, milliseconds
+from raftbook_bench.kit.processes import DEADLINE_S, nodes_of, three_nodes
+
+HIGHEST: Final = Load("websocket", 6, 6, 1_000, is_binary=True)
+STEADY: Final = Load("websocket", rate=300)
+_LOOK_AGAIN_S: Final = 0.01
+
+
+def instance_steps(bench: Bench) -> dict[str, tuple[int, Load]]:
+    """Names, each with the number of instances and the load. There is one instance for ten of `subscribers`."""
+    many = max(1, bench.subscribers // 10)
+    return {
+        "1 instance, the highest rate": (1, HIGHEST),
+        "1 instance, 300 orders/s": (1, STEADY),
+        f"{many} instances, 300 orders/s": (many, STEADY),
+    }
+
+
+async def measure_instances(bench: Bench) -> list[Measurement]:
+    raise_descriptor_limit()
+    how = (
+        "Instances get the tape from one follower of three nodes, and ask all three for checkpoints. They run in one "
+        "process, without local clients. Catching up is the time from the last answer until all have the last entry"
+    )
+    measured = []
+    for number, (name, (count, load)) in enumerate(instance_steps(bench).items()):
+        bench.announce(name)
+        with capture_logs():
+            figures = await _measure(bench._replace(folder=bench.folder / f"instances-{number}"), count, load)
+        measured.append(Measurement(name, how, figures, "instances", name))
+    return measured
+
+
+async def _measure(bench: Bench, count: int, load: Load) -> dict[str, float]:
+    async with (
+        three_nodes(bench.folder, max_connections_per_address=10 * count + 500) as cluster,
+        AsyncExitStack() as stack,
+    ):
+        leader, source, other = await nodes_of(cluster)
+        auditors = [await _start(stack, bench, f"http://{source.address}", number) for number in range(count)]
+        await _until_confirmed(auditors)
+        began_at, began_cpu_s = time.perf_counter(), time.process_time()
+        result = await run_load(bench, load, [(leader.address, SYMBOL)], [source, other])
+        ended_at, cpu_s = time.perf_counter(), time.process_time() - began_cpu_s
+        async with RaftbookClient(f"http://{leader.address}") as client:
+            last = (await client.node())["applied_index"]
+        for follower in (auditor.follower for auditor in auditors):
+            await follower.reach(lambda follower=follower: follower.feed.index >= last, DEADLINE_S)  # type: ignore[misc]
+        caught_up_at = time.perf_counter()
+        await _until_confirmed(auditors)
+        return {
+            "orders_per_s": round(result.commands / result.elapsed_s),
+            "catching_up_ms": milliseconds(caught_up_at - ended_at),
+            "instances_without_a_gap": sum(not auditor.status()["unchecked"] for auditor in auditors),
+            "each_instance_cpu": round(cpu_s / (ended_at - began_at) / count, 3),
+            "sending_follower_cpu": round(result.usage[0]["cpu_s"] / result.elapsed_s, 2),
+            "other_follower_cpu": round(result.usage[1]["cpu_s"] / result.elapsed_s, 2),
+        }
+
+
+async def _start(stack: AsyncExitStack, bench: Bench, url: str, number: int) -> Auditor:
+    client = await stack.enter_async_context(RaftbookClient(url))
+    auditor = Auditor(client, stack.enter_context(closing(InstanceFolder(bench.folder / f"instance-{number}"))))
+    await auditor.read_voters()
+    running = asyncio.create_task(auditor.run())
+    stack.push_async_callback(asyncio.wait, [running])
+    stack.callback(running.cancel)
+    await auditor.follower.reach(lambda: auditor.follower.books is not None, DEADLINE_S)
+    return auditor
+
+
+async def _until_confirmed(auditors: list[Auditor]) -> None:
+    give_up_at = time.monotonic() + DEADLINE_S
+    for auditor in auditors:
+        while auditor.stale_since is not None or auditor.status()["unconfirmed_blocks"]:
+            if time.monotonic() > give_up_at:
+                raise BenchmarkFailedError(f"an instance has not had its books confirmed: {auditor.status()}")
+            await asyncio.sleep(_LOOK_AGAIN_S)

@@ -1,0 +1,52 @@
+"""Receipts of real nodes, through the command line, and checked by code that is not ours."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+from raftbook.client import RaftbookClient
+from raftbook.trial.local_cluster import funded_market
+from tests.system.raftbook_command import raftbook
+from tests.system.system_cluster import DEADLINE_S
+
+GO_PROGRAM = Path(__file__).with_name("verify_with_go.go")
+DEBIAN = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOFLAGS": "", "CGO_ENABLED": "0"}
+
+
+async def test_receipts_outlive_a_killed_leader_and_gos_verifier_accepts_them(make_cluster, tmp_path):
+    cluster = make_cluster(**funded_market(["alice", "bob"]))
+    leader = await cluster.start_and_elect()
+    url, last = map(cluster.url, cluster.others(leader))
+
+    def saved(name, *arguments):
+        done = raftbook(*arguments, "--url", url, folder=tmp_path)
+        assert done.returncode == 0, done.stderr
+        (tmp_path / name).write_text(done.stdout, encoding="utf-8")
+
+    saved("voters", "cluster", "voters")
+    async with RaftbookClient(url) as client:
+        await client.sell("ACME", 2, price=100, account="bob", valid_for_s=DEADLINE_S, wait_s=DEADLINE_S)
+        cluster.kill(leader)
+        await client.buy("ACME", 2, price=100, account="alice", valid_for_s=DEADLINE_S, wait_s=DEADLINE_S)
+        saved("fill", "receipt", "fill", "1", "--account", "alice")
+        saved("balance", "receipt", "balance", "--account", "alice")
+        checkpoint = await client.signed("/v1/checkpoint", {"consistency": "linearizable"}, await client.voters())
+        size, root = checkpoint.splitlines()[1:3]
+        hashes = (await client.get("/v1/tape/blocks")).document["hashes"][: int(size)]
+    checked = raftbook("receipt", "check", "balance", "--voters", "voters", folder=tmp_path)
+    assert "balance ACME 1000002\nbalance USD 99999799.8000\n" in json.loads(checked.stdout)["text"]
+
+    (tmp_path / "checkpoint").write_text(checkpoint, encoding="utf-8")
+    (tmp_path / "hashes").write_text("\n".join(hashes))
+    command = ["go", "run", GO_PROGRAM, "voters", "hashes", "fill", "balance", "checkpoint"]
+    environment = {**os.environ, **DEBIAN, "GOCACHE": str(tmp_path / "go")}
+    by_go = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)  # noqa: ASYNC221
+    assert by_go.stdout.split() == [root, "2", "2", "2"], by_go.stderr
+
+    (tmp_path / "fill").write_bytes((tmp_path / "fill").read_bytes().replace(b"quantity 2", b"quantity 9"))
+    assert raftbook("receipt", "check", "fill", "--voters", "voters", folder=tmp_path).returncode == 1
+    cluster.kill(next(node_id for node_id, other in cluster.urls.items() if other == last))
+    assert raftbook("receipt", "fill", "1", "--account", "alice", "--url", url, folder=tmp_path).returncode == 3
