@@ -18,6 +18,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from itertools import chain
 from pathlib import Path
@@ -162,10 +163,17 @@ def build(root: Path, folder: Path) -> list[Path]:
 
         def build_extensions(self) -> None:
             compile_files = self.compiler.compile
+            header = _precompile_header(compile_files, self.extensions[0], Path(self.build_temp))
+
+            def compile_file(file: str, options: dict[str, Any]) -> list[str]:
+                is_run_time = Path(file).parent == header.parent and not Path(file).name.startswith("__native")
+                before = [] if is_run_time else ["-include", str(header)]
+                objects: list[str] = compile_files([file], extra_preargs=before, **options)
+                return objects
 
             def compile_in_parallel(files: list[str], **options: Any) -> list[str]:
                 with ThreadPoolExecutor(os.cpu_count()) as workers:
-                    return [*chain.from_iterable(workers.map(lambda file: compile_files([file], **options), files))]
+                    return [*chain.from_iterable(workers.map(lambda file: compile_file(file, options), files))]
 
             self.compiler.compile = compile_in_parallel
             super().build_extensions()
@@ -173,11 +181,12 @@ def build(root: Path, folder: Path) -> list[Path]:
     os.chdir(root)
     os.environ["CC"] = find_compiler() or "cc"
     with TemporaryDirectory() as temporary:
-        # Level 3 takes a sixth longer to compile, and the code is no faster.
-        options: dict[str, Any] = {"opt_level": "2", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
+        # Level 2 takes half as long again to compile, and a cluster is no faster with it.
+        options: dict[str, Any] = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
         extensions = mypycify([*TYPES, *sources(root)], target_dir=temporary, **options)
         for extension in extensions:
-            extension.extra_compile_args += C_OPTIONS
+            extension.extra_compile_args = [*extension.extra_compile_args, *C_OPTIONS]
+            extension.include_dirs = extensions[0].include_dirs
         command = ParallelBuild(Distribution({"name": "raftbook", "ext_modules": extensions}))
         command.build_lib = str(folder)
         command.build_temp = temporary
@@ -185,6 +194,24 @@ def build(root: Path, folder: Path) -> list[Path]:
         command.ensure_finalized()
         command.run()
     return [Path(output) for output in command.get_outputs()]
+
+
+def _precompile_header(compile_files: Callable[..., list[str]], library: Any, folder: Path) -> Path:
+    """Compiles the declarations of Python and of the library once, and returns the header that stands for them.
+
+    Otherwise each of 300 C files would parse them again. gcc and clang both look for HEADER.gch.
+    """
+    header = folder / "declarations.c"  # setuptools compiles no file whose name ends in .h.
+    header.write_text('#include "__native_internal_raftbook.h"\n')
+    (compiled,) = compile_files(
+        [str(header)],
+        output_dir=str(folder),
+        include_dirs=library.include_dirs,
+        extra_preargs=["-x", "c-header"],
+        extra_postargs=library.extra_compile_args,
+    )
+    Path(compiled).rename(f"{header}.gch")
+    return header
 
 
 def find_compiler() -> str | None:
