@@ -106,7 +106,7 @@ class RaftNode:
         )
         self._comparisons: dict[str, Comparison] = {}
         self._election_deadline: float
-        self._postpone_election()
+        self._plan_first_election()
         self.lacks_room_bytes = 0
         """How large a snapshot from the leader was, for which the disk had no room."""
         self.is_old_copy = False
@@ -474,6 +474,13 @@ class RaftNode:
             self._wal.record_voter(voter=True)
             if caught_up_with is not None and self._journal.voted_for is None:
                 self._core.vote_for(caught_up_with)
+            self._plan_first_election()
+
+    def _plan_first_election(self) -> None:
+        """The only voter stands for election at once, since no other node can lead."""
+        if self.voters == (self._node_id,):
+            self._election_deadline = self._clock()
+        else:
             self._postpone_election()
 
     def _postpone_election(self) -> None:

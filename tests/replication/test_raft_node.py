@@ -353,6 +353,14 @@ class TestReplication:
             node.resume_disk()
             cluster.wait_applied(index)
 
+    def test_a_single_node_waits_for_no_election_timeout(self):
+        with make_cluster(member_count=1) as cluster:
+            node = cluster.wait_for_leader()
+            cluster.run_for(1.0)
+            node.kill()
+            node.start()
+            cluster.wait_for_leader(timeout_s=RaftSettings().election_timeout_min_s / 2)
+
     def test_acknowledgements_of_another_term_or_beyond_the_log_count_for_nothing(self):
         with make_cluster() as cluster:
             leader = cluster.settle()

@@ -68,7 +68,7 @@ class Node:
         self._traders = Traders(values, seed)
         transport = transport_of(service, folder, ListenAddress.for_peers(node_id, node.peer).bind())
         self._opened.push_async_callback(transport.stop)
-        service.attach_quickly(transport)
+        service.attach(transport)
         self._server = server = self._server or BoundedServer(lambda _: self._layer, config.limits)
         app = NodeApp(service, server.figures, [steering_door(self._director, node_id)])
         await transport.start()

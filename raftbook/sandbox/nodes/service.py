@@ -7,7 +7,6 @@ import os
 import random
 import signal
 import socket
-import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
@@ -21,7 +20,6 @@ from raftbook.node.forked_child import KEPT_DESCRIPTOR, fork_child
 from raftbook.node.history_keeper import HistoryKeeper
 from raftbook.node.service import NodeService
 from raftbook.process.node import halt
-from raftbook.replication.network.transport import TcpPeerTransport
 from raftbook.sandbox.market.markets import Values, deposits_for
 from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
@@ -41,7 +39,6 @@ class SandboxService(NodeService):
 
     def __init__(self, config: Config, node_id: str, folder: StorageFolder, values: Values) -> None:
         self._values = values
-        self._early_s = 0.0
         self.refusals: deque[str] = deque(maxlen=_REFUSALS_KEPT)
         super().__init__(
             config,
@@ -49,15 +46,8 @@ class SandboxService(NodeService):
             folder,
             on_failure=halt,
             random_source=random.Random(),  # noqa: S311 (it draws timeouts)
-            clock=lambda: time.monotonic() - self._early_s,
             new_history=_ForkedHistory,
         )
-
-    def attach_quickly(self, transport: TcpPeerTransport) -> None:
-        """A node that is alone needs to wait for no leader. So it acts as if it had waited already."""
-        self._early_s = self.config.raft.election_timeout_max_s if len(self.config.nodes) == 1 else 0.0
-        self.attach(transport)
-        self._early_s = 0.0
 
     @property
     def log_time_now(self) -> int:
