@@ -181,8 +181,11 @@ class StateMachine:
         return encode_snapshot(fields[: _FIELD_COUNTS[version]])
 
     @classmethod
-    def from_snapshot(cls, raw: bytes) -> StateMachine:
-        """Raises SnapshotError if the snapshot is truncated, altered, of another version, or contradicts itself."""
+    def from_snapshot(cls, raw: bytes, *, trust_closed: bool = False) -> StateMachine:
+        """Raises SnapshotError if the snapshot is truncated, altered, of another version, or contradicts itself.
+
+        `trust_closed` is as in `Exchange.check`. Nodes use it for the snapshots of their own cluster.
+        """
         fields = decode_snapshot(raw)
         version = fields[0] if type(fields) is list and fields else None
         if type(fields) is not list or type(version) is not int or len(fields) != _FIELD_COUNTS.get(version):
@@ -203,7 +206,7 @@ class StateMachine:
                 raise SnapshotError("the voters in the snapshot are not a list of ids")
             machine.voters = tuple(voters)
         try:
-            machine.exchange = Exchange.from_snapshot(exchange, use_up=True)
+            machine.exchange = Exchange.from_snapshot(exchange, use_up=True, trust_closed=trust_closed)
             _restore_trades(machine.exchange, trades)
             if version == _VERSION_WITH_BLOCKS:
                 machine.blocks = Blocks.from_snapshot(blocks)

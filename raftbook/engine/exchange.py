@@ -634,9 +634,12 @@ class Exchange(State):
         """What was told last of the instrument's auction. KeyError for an unknown symbol. O(1)."""
         return self.books[symbol].indication
 
-    def check(self) -> None:
-        """Hold the state against every invariant; the AssertionError names the broken one. O(state)."""
-        check_state(self)
+    def check(self, *, trust_closed: bool = False) -> None:
+        """Hold the state against every invariant; the AssertionError names the broken one. O(state).
+
+        With `trust_closed`, closed orders are only counted, unless they belong to a list. This is much faster.
+        """
+        check_state(self, trust_closed=trust_closed)
         check_sessions(self, self.sessions)
 
     def to_snapshot(self) -> list[PlainValue]:
@@ -644,13 +647,14 @@ class Exchange(State):
         return take_snapshot(self, self.sessions)
 
     @classmethod
-    def from_snapshot(cls, data: object, *, use_up: bool = False) -> Exchange:
+    def from_snapshot(cls, data: object, *, use_up: bool = False, trust_closed: bool = False) -> Exchange:
         """The exchange that `to_snapshot` was taken of. ValueError for whatever is not such a value. O(state).
 
         With `use_up`, the lists of orders in `data` are empty afterwards: a large state is not in memory twice.
+        `trust_closed` is as in `check`.
         """
         exchange = cls()
-        restore_into(exchange, exchange.sessions, data, use_up=use_up)
+        restore_into(exchange, exchange.sessions, data, use_up=use_up, trust_closed=trust_closed)
         return exchange
 
     # A copy, such as that of `copy.deepcopy`, is made from a snapshot. It has the attributes of a subclass too.

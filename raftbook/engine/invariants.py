@@ -41,7 +41,7 @@ from raftbook.vocabulary.codes import (
     UNTRIGGERED,
 )
 from raftbook.vocabulary.commands import FIRST_LEVELS, TAIL_LEVELS, NewList
-from raftbook.vocabulary.event_bytes import decode_order
+from raftbook.vocabulary.event_bytes import decode_order, may_be_of_list
 from raftbook.vocabulary.events import NO_INDICATION, SET_BY_ENGINE
 from raftbook.vocabulary.records import AccountRecord
 from raftbook.vocabulary.turns import let_others_run
@@ -74,8 +74,12 @@ if TYPE_CHECKING:
     from raftbook.engine.state.trail import Trail
 
 
-def check_state(state: State) -> None:
-    """Hold the whole state against every invariant. O(state)."""
+def check_state(state: State, *, trust_closed: bool = False) -> None:
+    """Hold the whole state against every invariant. O(state).
+
+    With `trust_closed`, closed orders are only counted, unless they belong to a list. They never change, and decoding
+    them would be most of the work.
+    """
     registry = state.registry
     require(state.journal.event_count == 0, "no event is left over between two commands")
     require(
@@ -90,8 +94,10 @@ def check_state(state: State) -> None:
     require(registry.limited_symbols == limited, "open orders are counted where an instrument limits them")
     for sequence in state.watermarks.values():
         require(sequence > 0, "an origin is known from its first executed submission on")
-    net_quantity, expiring = _check_orders(state)
+    net_quantity, expiring = _check_orders(state, trust_closed)
     _check_registry(registry, state.feature_level)
+    if not trust_closed:
+        _check_closed_orders(registry)
     _check_refused_orders(state)
     resting_count = 0
     for book in state.books.values():
@@ -111,7 +117,7 @@ def check_state(state: State) -> None:
     check_money(state)
 
 
-def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
+def _check_orders(state: State, trust_closed: bool) -> tuple[dict[str, int], list[Order]]:
     """Returns what all there ever were have bought minus what they have sold, by symbol, and the live that expire."""
     registry, books = state.registry, state.books
     net: dict[str, int] = {symbol: book.listing.closed_net_quantity for symbol, book in books.items()}
@@ -121,6 +127,11 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
     previous_id = 0
     for order_id, known in registry.orders.items():
         let_others_run()
+        if not previous_id < order_id <= registry.last_order_id:
+            raise broken("order ids rise and none repeats")
+        previous_id = order_id
+        if trust_closed and isinstance(known, bytes) and not may_be_of_list(known, 0):
+            continue
         order = known if isinstance(known, Order) else state.closed_order(known)
         if order.is_live != (order is known):
             raise broken_by(order, "a closed order is kept as bytes, and no other")
@@ -145,9 +156,6 @@ def _check_orders(state: State) -> tuple[dict[str, int], list[Order]]:
             expiring.append(order)
         if order_id != order.order_id:
             raise broken("an order is found under its own id")
-        if not previous_id < order_id <= registry.last_order_id:
-            raise broken("order ids rise and none repeats")
-        previous_id = order_id
     if members:
         _check_list(members, state)
     return net, expiring
@@ -367,7 +375,10 @@ def _check_registry(registry: OrderRegistry, feature_level: int) -> None:
         listed + sum(map(len, registry.closed.by_account.values())) == len(orders),
         "every order is listed by its account",
     )
-    _check_closed_orders(registry)
+    require(
+        listed + sum(map(len, registry.closed.queues.values())) == len(orders),
+        "every closed order waits to be forgotten, and nothing else",
+    )
 
 
 def _check_closed_orders(registry: OrderRegistry) -> None:

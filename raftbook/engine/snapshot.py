@@ -189,11 +189,11 @@ def _money_of(state: State, sessions: Sessions) -> list[object] | None:
     return lists if any(lists) or state.old_invitations or sessions.last_id > 0 else None
 
 
-def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool) -> None:
+def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool, trust_closed: bool = False) -> None:
     """Fill a new exchange with the snapshot's state. O(n log n).
 
     Raises ValueError for whatever is not a snapshot, and LevelUnknownError if this release does not know its level.
-    With `use_up`, the lists of orders are emptied as they are read.
+    With `use_up`, the lists of orders are emptied as they are read. `trust_closed` is as in `check_state`.
     """
     version = data[0] if isinstance(data, list | tuple) and data else None
     if type(version) is not int or version < _VERSION_WITHOUT_KEYS:
@@ -246,7 +246,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     if encode_plain(_money_of(state, sessions)) != encode_plain(money):
         raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
     try:
-        check_state(state)
+        check_state(state, trust_closed=trust_closed)
         check_sessions(state, sessions)
     except AssertionError as error:
         raise ValueError(f"snapshot: {error}") from error

@@ -752,12 +752,12 @@ class Member:
         return max(self._last_snapshot_index, self._folder.journal.base_index)
 
     def encode_state(self) -> bytes:
-        """The present state as a snapshot's body, after a look at all of it. O(size), so not on the loop.
+        """The present state as a snapshot's body, after a check of it. O(size), so not on the loop.
 
         Raises StateDivergedError if it contradicts itself, as no log can have made it.
         """
         try:
-            self.state.exchange.check()
+            self.state.exchange.check(trust_closed=True)
         except AssertionError as error:
             raise StateDivergedError(
                 f"the state of {self._node_id} at log index {self.state.index} is inconsistent: {error}; the "

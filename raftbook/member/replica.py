@@ -60,7 +60,7 @@ class Replica:
         self._observer.applied(index)
 
     def decode(self, body: bytes) -> StateMachine:
-        state = StateMachine.from_snapshot(body)
+        state = StateMachine.from_snapshot(body, trust_closed=True)
         self._observer.decoded(state)
         return state
 

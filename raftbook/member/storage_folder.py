@@ -73,7 +73,7 @@ class StorageFolder:
             return
         body = self.snapshots.load(info)
         try:
-            self.state = StateMachine.from_snapshot(body)
+            self.state = StateMachine.from_snapshot(body, trust_closed=True)
         except SnapshotError as error:
             raise SnapshotError(
                 f"the snapshot of entry {info.index} in {disk.path('')} cannot be loaded: {error}; rebuild "

@@ -13,6 +13,7 @@ from raftbook.engine import (
     CancelAll,
     CancelOrder,
     Entry,
+    Exchange,
     FeeAsset,
     Number,
     OrderStatus,
@@ -485,3 +486,24 @@ def test_every_invariant_is_seen_to_break():
     expected.append("a closed order hides nothing")
     unseen = [invariant for invariant in required if not any(re.search(words, invariant) for words in expected)]
     assert unseen == []
+
+
+def test_only_the_full_check_decodes_closed_orders():
+    exchange = trading_exchange()
+    change_closed_order(exchange.registry, "bob", "s2", filled_quantity=1)
+    exchange.check(trust_closed=True)
+    with pytest.raises(AssertionError, match="a filled order is filled"):
+        exchange.check()
+
+
+def test_trusted_closed_orders_are_counted():
+    exchange = trading_exchange()
+    exchange.registry.closed.queues["bob"].clear()
+    with pytest.raises(AssertionError, match="every closed order waits to be forgotten"):
+        exchange.check(trust_closed=True)
+
+
+@pytest.mark.parametrize("make", [trading_exchange, backed_exchange, listed_exchange, rich_exchange, venue_exchange])
+def test_a_restore_that_trusts_closed_orders_gives_the_same_state(make):
+    snapshot = make().to_snapshot()
+    assert Exchange.from_snapshot(snapshot, trust_closed=True).to_snapshot() == snapshot
