@@ -28,6 +28,7 @@ ORDER_COMMANDS: Final = (NewOrder, CancelOrder, ReplaceOrder)
 _NUMBER: Final = ARRAY + 2
 _FIELDS_AT: Final = 3
 """After the head of the array, the version and the type."""
+_CANCEL: Final = COMMAND_CLASSES.index(CancelOrder)
 
 
 @final
@@ -41,6 +42,10 @@ class EncodedOrder:
         self._raw = raw
         self.account = account
         self._not_after_at = not_after_at
+
+    @property
+    def is_cancel(self) -> bool:
+        return self._raw[_FIELDS_AT - 1] == _CANCEL
 
     def decoded(self) -> Command:
         return decode_command(self._raw)

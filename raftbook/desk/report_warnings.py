@@ -13,6 +13,7 @@ from itertools import chain, islice
 from string import ascii_letters, digits
 from typing import Final
 
+from raftbook.binary_format.orders import EncodedOrder, Submission
 from raftbook.desk.caller import Caller
 from raftbook.desk.order_warnings import warning_of_orders
 from raftbook.desk.reads import Reads
@@ -46,6 +47,8 @@ _FUNDING: Final = (Deposit, SetCredit, Transfer)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, CancelAfter, CancelAll, SetFees)
 _WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
+REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
+"""A refusal for another reason never has a warning. They are bytes, so that a door need not decode the refusal."""
 
 
 class KnownAccounts:
@@ -153,7 +156,7 @@ class ReportWarnings:
                 refusal = execution.events[-1]
                 if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:
                     warning = accounts.warning(name)
-            if (execution.is_about_list or not execution.accepted) and type(command) is not CancelOrder:
+            if (execution.is_about_list or not execution.accepted) and not _is_cancel(command):
                 warning = warning or warning_of_orders(exchange, execution)
             if warning is not None:
                 found[place] = warning
@@ -195,6 +198,10 @@ class ReportWarnings:
         base, quote = exchange.assets[settlement.base_asset], exchange.assets[settlement.quote_asset]
         fees = settlement.fees_of(account or "")
         return warning_of_fees(listing.instrument, base, quote, fees.maker, fees.taker)
+
+
+def _is_cancel(command: Submission) -> bool:
+    return command.is_cancel if isinstance(command, EncodedOrder) else type(command) is CancelOrder
 
 
 def _receiver(command: Deposit | SetCredit | Transfer) -> str:

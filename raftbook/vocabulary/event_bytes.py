@@ -231,6 +231,14 @@ def is_refusal(raw: bytes, at: i64) -> bool:
     return raw[at] != _ARRAY_16 and _REFUSALS[raw[at + 1]] == 1
 
 
+_REASON: Final = Rejection.__struct_fields__.index("reason")
+
+
+def reason_at(raw: bytes, at: i64) -> bytes:
+    """The reason of the Rejection that begins there."""
+    return text_at(raw, field_at(raw, _REASON, at))
+
+
 def integer_at(raw: bytes, at: i64) -> i64:
     """What `write_integer` has written there."""
     first: i64 = raw[at]

@@ -12,6 +12,7 @@ from raftbook.binary_format.requests import read_requests
 from raftbook.desk.desk import Visit
 from raftbook.desk.disclosure import ReportWriter
 from raftbook.desk.feeds.outlet import Outlet
+from raftbook.desk.report_warnings import REASONS_WITH_WARNINGS
 from raftbook.desk.request import SUBMISSION_WAIT_S, Request
 from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.json_format import command_to_json
@@ -20,13 +21,16 @@ from raftbook.server.formats.frames import binary_frame
 from raftbook.server.formats.problems import problem_json, unexpected
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Command, Malformed, NewList
-from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.event_bytes import reason_at
+from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import Reason
 
 MAX_INVALID: Final = 16
 """In one message. Each error is much longer than its command can be."""
 _OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRADERS])
+_UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
 
 @final
@@ -65,7 +69,7 @@ class BinaryEntry:
                 own.append(request)
                 report = request.report
                 execution = report.execution if isinstance(report, Report) else None
-                if execution is not None and (not execution.accepted or execution.is_about_list):
+                if execution is not None and _may_have_warning(execution):
                     doubtful.append(request)
             else:
                 others.append(request)
@@ -107,6 +111,17 @@ class BinaryEntry:
         for message in self._answers.take():
             self._outlet.queue(binary_frame(message))
         self._outlet.flush()
+
+
+def _may_have_warning(execution: Execution) -> bool:
+    """Decodes no refusal. Late cancels are common. They name a closed order, so their account is not mistyped."""
+    if execution.accepted:
+        return execution.is_about_list
+    result = execution.result
+    if result is None:
+        return True
+    reason = reason_at(result.events, execution.first)
+    return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
 
 
 def _read(message: bytes, decimals: Callable[[], Decimals]) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:

@@ -13,10 +13,11 @@ import pytest
 
 from raftbook.binary_format.requests import encode_request, messages_of, read_requests
 from raftbook.client.transport.binary import AnswerReader
+from raftbook.desk.report_warnings import ReportWarnings
 from raftbook.json_format import command_to_json
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary import decode_command, encode_command
-from raftbook.vocabulary.commands import OF_TRADERS, AddInstrument, CancelAll, Tick
+from raftbook.vocabulary.commands import OF_TRADERS, AddInstrument, CancelAll, CancelOrder, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number
 from tests.support.api_keys import headers_for
 from tests.support.damage import damaged
@@ -249,3 +250,20 @@ def test_many_requests_are_cut_into_messages_that_a_node_takes(size, counts):
     assert [len(some) for some in requests] == counts
     assert [request.request_id for some in requests for request in some] == list(range(1000, 3_100))
     assert max(map(len, messages)) <= 64 << 10
+
+
+async def test_only_a_refusal_that_may_have_a_warning_is_decoded_for_it(monkeypatch):
+    asked, warnings_of = [], ReportWarnings.of
+
+    def counted(self, reports):
+        asked.extend(reports)
+        return warnings_of(self, reports)
+
+    monkeypatch.setattr(ReportWarnings, "of", counted)
+    async with binary() as door:
+        await door.ask(order())
+        cancel = encode_command(CancelOrder("alice", None, "a1"))
+        assert [(await door.ask(cancel))[0] for _ in range(2)] == [ACCEPTED, REJECTED]
+        assert asked == []
+        answer = await door.ask(encode_command(CancelOrder("alicee", None, "a1")))
+        assert "did you mean alice" in answer[-1]
