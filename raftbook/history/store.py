@@ -326,6 +326,11 @@ class Store:
             last_trade_id = last
         self._append(items, _State(self.extent.ending_at(index), last_trade_id, digest))
 
+    def add_candles(self, minutes: dict[str, list[Candle]]) -> None:
+        """Take in candles of a minute that have no trades, by symbol. They must be older than all later trades."""
+        with self._transaction():
+            self._add_minutes(minutes)
+
     def add_page(self, through: int, items: Sequence[bytes], *, may_have_gaps: bool = False) -> None:
         """Take in what another history has: all items up to `through`, and perhaps the first ones of the next entry.
 

@@ -52,7 +52,8 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     for history in histories:
         history.parent.mkdir(parents=True)
     with closing(Store(histories[0], is_durable=False)) as store:
-        for timestamp, commands in past(exchange, plan.pairs, plan.prices, plan.values, plan.seed, now):
+        entries = past(exchange, plan.pairs, plan.prices, plan.values, plan.seed, now, store.add_candles)
+        for timestamp, commands in entries:
             if len(results) == _ENTRIES_AT_ONCE:
                 _keep(store, state, results)
             results.append(_apply(state, timestamp, commands))

@@ -1,16 +1,19 @@
 """The trades before the start, so that indicators have candles at once. Pure.
 
-They go through the engine, like all others. A new exchange has the log time 0, so its entries can have any time.
+The trades of the last day go through the engine, like all others. A new exchange has the log time 0, so its entries
+can have any time. Older trades are only added up to candles, which takes a fraction of the time.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from random import Random
 from typing import Final
 
 from raftbook.engine.exchange import Exchange
+from raftbook.market_data.candles import Candle
+from raftbook.market_data.minutes import Minutes
 from raftbook.sandbox.market.markets import Pair, Values
 from raftbook.sandbox.market.prices import Prices
 from raftbook.sandbox.market.quoting import step_towards, units_of
@@ -20,7 +23,10 @@ from raftbook.vocabulary.types import Side
 
 _NS: Final = 10**9
 _CANDLES: Final = ((60, 1_000), (300, 1_000), (900, 1_000), (3_600, 1_000), (86_400, 365))
-"""At least so many candles of each length in seconds have trades, besides the present one."""
+"""At least so many candles of each length in seconds are not empty, besides the present one."""
+_TRADED_CANDLES: Final = 1_100
+"""The newest candles, whose trades are executed. They cover the window of the 24-hour ticker."""
+_TRADES_OF_CANDLE: Final = 4
 _DOLLARS_PER_S: Final = (40, 500)
 """For each of the four trades of a candle: long ago, and lately. Four orders could not carry a whole day of today."""
 _GROWTH_NS: Final = 10 * 86_400 * _NS
@@ -34,15 +40,28 @@ def earliest(now: int) -> int:
 
 
 def past(
-    exchange: Exchange, pairs: Mapping[str, Pair], prices: Mapping[str, float], values: Values, seed: object, now: int
+    exchange: Exchange,
+    pairs: Mapping[str, Pair],
+    prices: Mapping[str, float],
+    values: Values,
+    seed: object,
+    now: int,
+    keep_candles: Callable[[dict[str, list[Candle]]], None],
 ) -> Iterator[tuple[int, list[Command]]]:
-    """Entries with their times, which end `now` at `prices`, with quotes. Execute each before you ask for the next."""
+    """Entries with their times, which end `now` at `prices`, with quotes. Execute each before you ask for the next.
+
+    Before the first entry, `keep_candles` gets the older candles of a minute, by symbol.
+    """
     traders, draw = Traders(values, f"past {seed}"), Random(f"past {seed}")  # noqa: S311 (repeatable numbers are wanted)
     makers = {symbol: traders.orders(exchange, symbol) for symbol in pairs}
     instruments = {symbol: exchange.instruments[symbol] for symbol in pairs}
     lasts: dict[str, int] = {}
     walk = Prices(pairs, values, f"past {seed}")
-    for number, (time, length_s, wanted) in enumerate(reversed([*_backwards(walk, draw, now)])):
+    steps = [*_backwards(walk, draw, now)]
+    untraded, minutes = max(0, len(steps) - _TRADES_OF_CANDLE * _TRADED_CANDLES), Minutes()
+    for number, (time, length_s, wanted) in enumerate(reversed(steps)):
+        if number == untraded:
+            keep_candles(minutes.candles())
         commands: list[Command] = []
         dollars_per_s = _DOLLARS_PER_S[0] + _DOLLARS_PER_S[1] * math.exp((time - now) / _GROWTH_NS)
         for symbol, orders in makers.items():
@@ -52,10 +71,15 @@ def past(
             lasts[symbol] = price = step_towards(last, price, instrument)
             busy = min(2.0, 0.3 + abs(price / last - 1) / _usual_move(length_s))
             dollars = dollars_per_s * length_s * busy * (0.5 + draw.random())
-            commands += orders.trade(Side.BUY if price < last else Side.SELL, price, dollars)
+            side = Side.BUY if price < last else Side.SELL
+            if number < untraded:
+                minutes.add(symbol, time, 0, price, orders.quantity(side, price, dollars), is_bought=side is Side.SELL)
+                continue
+            commands += orders.trade(side, price, dollars)
             if number % _ENTRIES_BETWEEN_TRANSFERS == 0:
                 commands += orders.transfers()
-        yield time, commands
+        if commands:
+            yield time, commands
     for symbol, instrument in instruments.items():
         for commands in traders.move(lambda: exchange, symbol, units_of(prices[symbol], instrument)):
             yield now, commands

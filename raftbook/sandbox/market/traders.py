@@ -129,9 +129,13 @@ class Orders(Quoting):
         self._exchange = exchange
         self._book = exchange.books[symbol]
 
+    def quantity(self, side: Side, price: int, dollars: float) -> int:
+        """The quantity of a `trade`."""
+        return self._view.quantity(MAKER, side, price, dollars)
+
     def trade(self, side: Side, price: int, dollars: float) -> list[Command]:
         """One trade in an empty book. `side` is that of the maker."""
-        quantity, other = self._view.quantity(MAKER, side, price, dollars), Side.SELL if side is Side.BUY else Side.BUY
+        quantity, other = self.quantity(side, price, dollars), Side.SELL if side is Side.BUY else Side.BUY
         return [self.order(MAKER, side, price, quantity), self.order(TAKER, other, price, quantity)]
 
     def trade_at(self, price: int, last: int) -> list[Command]:
