@@ -18,7 +18,7 @@ from structlog import get_logger
 from raftbook.config.cluster import DEFAULT_ADDRESS_REQUESTS_PER_S, SecurityConfig, is_loopback, parse_address
 from raftbook.desk.caller import Rules
 from raftbook.doors.callers import admit
-from raftbook.doors.v1.door import door_of_gateway
+from raftbook.doors.v1.shards.door import door_of_gateway
 from raftbook.errors import ConfigError
 from raftbook.listening import ListenAddress
 from raftbook.logs import configure_logs

@@ -5,14 +5,13 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable, Iterable
 from functools import partial
+from typing import TYPE_CHECKING
 
 from starlette.types import ASGIApp
 
 from raftbook.desk.node_desk import NodeDesk
 from raftbook.desk.service import Node
-from raftbook.doors.binance.door import binance_door
 from raftbook.doors.callers import admit
-from raftbook.doors.fix.door import FixDoor
 from raftbook.doors.fix.metrics import FixFigures, fix_metrics
 from raftbook.doors.v1.door import door_of_node
 from raftbook.listening import ListenAddress
@@ -20,6 +19,9 @@ from raftbook.server.entrance import Door, Entrance
 from raftbook.server.figures import RequestCounts, ServerFigures
 from raftbook.server.origins import AllowedOrigins
 from raftbook.server.server import BoundedServer
+
+if TYPE_CHECKING:
+    from raftbook.doors.fix.door import FixDoor
 
 
 class NodeApp(Entrance):
@@ -30,7 +32,11 @@ class NodeApp(Entrance):
     ) -> None:
         config, counts = service.config, RequestCounts()
         self.desk = desk = NodeDesk(service)
-        doors = [*more_doors, binance_door(desk)] if config.binance.enabled else [*more_doors]
+        doors = [*more_doors]
+        if config.binance.enabled:
+            from raftbook.doors.binance.door import binance_door  # noqa: PLC0415 (a node without it starts sooner)
+
+            doors.append(binance_door(desk))
         self.fix_figures = FixFigures()
         doors.append(
             door_of_node(
@@ -52,6 +58,8 @@ def open_fix_door(app: ASGIApp, server: BoundedServer, node_id: str) -> FixDoor 
     address = app.desk.reads.config.fix_address(node_id)
     if address is None:
         return None
+    from raftbook.doors.fix.door import FixDoor  # noqa: PLC0415 (a node without it starts sooner)
+
     door = FixDoor(app.desk, server, ListenAddress.for_fix(node_id, address).bind, app.fix_figures)
     door.start()
     return door

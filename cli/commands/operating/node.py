@@ -59,7 +59,10 @@ def start(
     output: options.Output = None,
 ) -> None:
     """Runs one node until SIGTERM or Ctrl-C. It answers all open requests before it stops."""
-    from raftbook.process.node import run
+    from raftbook.process.imports import quick_imports
+
+    with quick_imports():
+        from raftbook.process.node import run
 
     loaded = _loaded(config)
     own_id = _only_node(loaded) if node_id is None else node_id

@@ -32,7 +32,6 @@ from raftbook.doors.v1.http.node_headers import with_node_headers
 from raftbook.doors.v1.http.openapi import OpenApiHandlers
 from raftbook.doors.v1.http.order_reads import OrderReadHandlers
 from raftbook.doors.v1.page import page_routes
-from raftbook.doors.v1.shards.endpoints import ShardHandlers
 from raftbook.doors.v1.signed.notes import VoterHandlers
 from raftbook.doors.v1.signed.receipts import ReceiptHandlers
 from raftbook.doors.v1.signed.tape import TapeHandlers
@@ -40,11 +39,8 @@ from raftbook.doors.v1.stream.session import Stream
 from raftbook.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.security.signing import LOG_TIME_HEADER
 from raftbook.server.entrance import Door
 from raftbook.server.formats.problems import problem_of, problem_response, unexpected
-from raftbook.server.middleware import AnswerHeaders
-from raftbook.sharding.desk import ShardDesk
 
 OPEN_PATHS: Final = ("/", "/admin", "/ranking", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
 """Routes without a declaration: the pages and the documentation need no key, and the stream asks for one itself."""
@@ -70,19 +66,6 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]
     return door_with(routes, partial(with_node_headers, service, service.config.cluster.name))
-
-
-def door_of_gateway(desk: ShardDesk, *sources: Metrics) -> Door:
-    stream = Stream(desk)
-    metrics = MetricsHandlers(*sources, lambda: [stream_connections(stream.connections)])
-
-    def tell_log_time(_: Scope) -> list[tuple[bytes, bytes]]:
-        """The latest of all shards, so that no shard takes a command for late that was sent in time."""
-        log_time = max(upstream.client.log_time_now for upstream in desk.shards.upstreams.values())
-        return [(LOG_TIME_HEADER.lower().encode(), b"%d" % log_time)]
-
-    routes = [*ShardHandlers(desk.shards, desk.limits).routes(), *routes_of(metrics), stream.route]
-    return door_with(routes, lambda app: AnswerHeaders(app, tell_log_time))
 
 
 def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Door:
