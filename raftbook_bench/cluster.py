@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import shutil
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from itertools import groupby, islice
 from pathlib import Path
@@ -12,21 +13,25 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 
+from raftbook.client import RaftbookClient
 from raftbook.errors import ConfigError
 from raftbook.simulation.workload import OrderFlow
-from raftbook.trial.local_cluster import free_ports
+from raftbook.trial.local_cluster import LocalCluster, free_ports
 from raftbook.vocabulary import encode_command
 from raftbook_bench.kit.load import Load, Result, run_load
 from raftbook_bench.kit.measurement import (
     SEED,
+    SYMBOL,
     Bench,
     BenchmarkFailedError,
     Measurement,
+    medians,
     milliseconds,
+    percentile,
     percentiles,
     resting_orders,
 )
-from raftbook_bench.kit.processes import DEADLINE_S, Node, fill, in_process, nodes_of, started, three_nodes
+from raftbook_bench.kit.processes import DEADLINE_S, Node, fill, in_process, leader_of, nodes_of, started, three_nodes
 from raftbook_bench.stock_node import run_node
 
 PLACES: Final = ("the leader", "a follower", "all nodes", "observers")
@@ -45,6 +50,12 @@ LOADS: Final = {
 }
 LARGE_BOOK: Final = "512 outstanding with 50,000 resting orders"
 RESTING_ORDERS: Final = 50_000
+LASTING: Final = "a lasting run"
+SHORT_RUN: Final = 0.4
+LONG_RUN: Final = 10
+"""The two parts of the lasting run, as multiples of `Bench.seconds`. By default they take 4 s and 100 s."""
+TURNS: Final = 5
+"""For a ratio, raftbook and etcd each get the load so many times. These turns share `Bench.seconds`."""
 STOCK_SETTINGS: Final[dict[str, dict[str, Any]]] = {
     "at once": {"appendEntriesUseBatch": False},
     "every 5 ms": {"appendEntriesUseBatch": True, "appendEntriesPeriod": 0.005},
@@ -91,6 +102,7 @@ def choose_scenarios(against: Sequence[str], words: Sequence[str], rates: Sequen
         every.sort(key=lambda one: PLACES.index(one.place))
         after_leader = sum(one.place == "the leader" for one in every)
         every.insert(after_leader, Scenario("raftbook", "the leader", LARGE_BOOK, LOADS["512 outstanding"]))
+        every.append(Scenario("raftbook", "the leader", LASTING, LOADS["512 outstanding"]))
     for word in words:
         if not any(word.lower() in one.name.lower() for one in every):
             raise ConfigError(f"--scenario {word} matches none of: {'; '.join(one.name for one in every)}")
@@ -111,7 +123,98 @@ def _in_binary(load: Load) -> Load:
     return load._replace(protocol="websocket", is_binary=True)
 
 
+def count_cluster_steps(scenarios: Sequence[Scenario]) -> int:
+    return len(scenarios) + len(_pairs_with_etcd(scenarios))
+
+
 async def measure_cluster(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
+    """Measures the scenarios. The lasting run and the ratios to etcd get new clusters."""
+    measured = await _measure_loads(bench, [one for one in scenarios if one.kind != LASTING], folder)
+    measured += [await _measure_lasting(bench, one, folder / "lasting") for one in scenarios if one.kind == LASTING]
+    if pairs := _pairs_with_etcd(scenarios):
+        measured += await _measure_ratios(bench, pairs, folder / "turns")
+    return measured
+
+
+async def _measure_lasting(bench: Bench, scenario: Scenario, folder: Path) -> Measurement:
+    bench.announce(scenario.name)
+    began_at = time.perf_counter()
+    async with three_nodes(folder) as cluster:
+        await _first_order(cluster)
+        start_s = time.perf_counter() - began_at
+        nodes = await nodes_of(cluster)
+        short, long = [
+            await run_load(bench._replace(seconds=seconds), scenario.load, [(nodes[0].address, SYMBOL)], nodes)
+            for seconds in (SHORT_RUN * bench.seconds, LONG_RUN * bench.seconds)
+        ]
+        await cluster.terminate()
+        began_at = time.perf_counter()
+        cluster.start()
+        await _first_order(cluster)
+        restart_s = time.perf_counter() - began_at
+    figures = {
+        "orders_per_s": round(_rate(long)),
+        **percentiles(long.times_s),
+        "short_run_orders_per_s": round(_rate(short)),
+        "rate_to_short_run": round(_rate(long) / _rate(short), 2),
+        "start_s": round(start_s, 2),
+        "restart_s": round(restart_s, 2),
+    }
+    how = (
+        f"Three new nodes get 512 outstanding orders for {SHORT_RUN * bench.seconds:g} s, and then for "
+        f"{LONG_RUN * bench.seconds:g} s. Then all stop and start again. A start lasts until all nodes are ready and "
+        "an order is accepted"
+    )
+    return Measurement(scenario.name, how, figures, scenario.kind, scenario.kind, long.times_s)
+
+
+async def _first_order(cluster: LocalCluster) -> None:
+    """Returns when the cluster has accepted an order."""
+    order = {"op": "new", "symbol": SYMBOL, "account": "bench", "side": "buy", "price": "1", "quantity": "1"}
+    async with RaftbookClient(cluster.url(await leader_of(cluster))) as client:
+        [report] = await client.submit_once([order], wait_s=DEADLINE_S)
+    if report["status"] != "accepted":
+        raise BenchmarkFailedError(f"the first order after a start was not accepted: {report}")
+
+
+def _rate(result: Result) -> float:
+    if not result.commands:
+        raise BenchmarkFailedError("nothing was answered during the measurement; try again with more --seconds")
+    return result.commands / result.elapsed_s
+
+
+def _pairs_with_etcd(scenarios: Sequence[Scenario]) -> list[tuple[Scenario, Scenario]]:
+    """Each scenario at raftbook's leader that etcd has too, with that of etcd."""
+    of_etcd = {one.kind: one for one in scenarios if one.system == "etcd"}
+    at_leader = [one for one in scenarios if (one.system, one.place) == ("raftbook", "the leader")]
+    return [(one, of_etcd[one.kind]) for one in at_leader if one.kind in of_etcd]
+
+
+async def _measure_ratios(bench: Bench, pairs: Sequence[tuple[Scenario, Scenario]], folder: Path) -> list[Measurement]:
+    """Loads raftbook and etcd in short turns, so that both meet the same state of the machine."""
+    turn, measured = bench._replace(seconds=bench.seconds / TURNS), []
+    how = f"raftbook's figure divided by etcd's. Both get the load in {TURNS} turns of {turn.seconds:g} s. The median"
+    for system in ("raftbook", "etcd"):
+        (folder / system).mkdir(parents=True)
+    async with (
+        _raftbook(turn, folder / "raftbook", [own for own, _ in pairs]) as run_own,
+        _etcd(turn, folder / "etcd", ()) as run_etcd,
+    ):
+        for own, other in pairs:
+            name, turns = f"{own.name}, to etcd", []
+            bench.announce(name)
+            for _ in range(TURNS):
+                ours, theirs = await run_own(own), await run_etcd(other)
+                figures = {
+                    "rate_to_etcd": round(_rate(ours) / _rate(theirs), 2),
+                    "p50_to_etcd": round(percentile(ours.times_s, 0.5) / percentile(theirs.times_s, 0.5), 2),
+                }
+                turns.append([Measurement(name, how, figures)])
+            measured += medians(turns)
+    return measured
+
+
+async def _measure_loads(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
     """One cluster of each system gets all its loads in turn."""
     measured = []
     for system, alike in groupby(scenarios, key=lambda scenario: scenario.system):

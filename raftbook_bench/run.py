@@ -9,7 +9,7 @@ from raftbook_bench import fix
 from raftbook_bench.attacks import FLAT, GROWING, measure_attacks
 from raftbook_bench.binance import STEP_COUNT, measure_binance
 from raftbook_bench.client import measure_client
-from raftbook_bench.cluster import Scenario, measure_cluster
+from raftbook_bench.cluster import Scenario, count_cluster_steps, measure_cluster
 from raftbook_bench.engine import SCENARIOS, measure_engine
 from raftbook_bench.feed import feed_steps, measure_feed
 from raftbook_bench.history import measure_history, questions
@@ -27,7 +27,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "--adversarial": len(GROWING) + len(FLAT),
         "--doubling": len(SHAPES) * len(book_sizes(bench)),
         "--pauses": len(PAUSE_STEPS),
-        "cluster": bench.runs * len(scenarios),
+        "cluster": bench.runs * count_cluster_steps(scenarios),
         "recovery": len(STEPS),
         "feed": len(feed_steps(bench)),
         "instances": len(instance_steps(bench)),

@@ -184,6 +184,25 @@ async def test_orders_through_raftbook_stock_and_etcd(bench, system, monkeypatch
         assert any(figures["history_cpu_us_per_order"] > 0 for figures in measured.values())
 
 
+async def test_a_lasting_run_with_its_start_and_restart(bench, monkeypatch):
+    monkeypatch.setattr(cluster, "LONG_RUN", 2)
+    scenarios = cluster.choose_scenarios([], ["lasting"], [])
+    [figures] = figures_of(await cluster.measure_cluster(bench._replace(seconds=1), scenarios, bench.folder)).values()
+    share = figures["orders_per_s"] / figures["short_run_orders_per_s"]
+    assert figures["rate_to_short_run"] == pytest.approx(share, rel=0.02, abs=0.01)
+    assert min(figures["p99_9_ms"], figures["start_s"], figures["restart_s"]) > 0
+
+
+@NEEDS_ETCD
+async def test_the_ratio_to_etcd_has_the_range_of_its_turns(bench, monkeypatch):
+    monkeypatch.setattr(cluster, "TURNS", 2)
+    pairs = cluster._pairs_with_etcd(cluster.choose_scenarios(["etcd"], ["64 outstanding at the leader, binary"], []))
+    [ratio] = await cluster._measure_ratios(bench._replace(seconds=1), pairs, bench.folder)
+    assert ratio.figures.keys() == {"rate_to_etcd", "p50_to_etcd"}
+    for name, figure in ratio.figures.items():
+        assert 0 < ratio.spread[name][0] <= figure <= ratio.spread[name][1]
+
+
 async def test_the_client(bench):
     measured = figures_of(await client.measure_client(bench))
     assert list(measured) == list(client.WAYS)
