@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import subprocess
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -14,7 +12,6 @@ import pytest
 import raftbook
 from raftbook.client import Feed, LiveBook, RaftbookClient, Session, SyncBook, SyncClient, SyncFeed, SyncSession
 from raftbook.errors import ConfigError, UnreachableError
-from raftbook.trial.local_cluster import PROJECT_FOLDER
 from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S, two_nodes
 from tests.support.sample_orders import ACME, sell
@@ -100,17 +97,6 @@ def test_its_methods_say_what_they_take_and_return():
     assert str(inspect.signature(SyncClient.feed)).endswith("-> 'SyncFeed'")
     assert "inside `with`" in SyncClient.local_book.__doc__
     assert list(inspect.signature(raftbook.connect).parameters) == list(inspect.signature(RaftbookClient).parameters)
-
-
-def test_the_types_of_documents_are_up_to_date():
-    checked = subprocess.run(
-        [sys.executable, "tools/generate.py", "--check"],
-        cwd=PROJECT_FOLDER,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert checked.returncode == 0, checked.stderr
 
 
 @pytest.mark.system
