@@ -332,6 +332,8 @@ class TestCheck:
                 "exchange.feature_level = 4; exchange.old_invitations['a'] = 0; exchange.nodes['n'] = invited",
                 "no known node has an old invitation",
             ),
+            ("exchange.nodes['n'] = signer", "signing keys need their feature level"),
+            ("exchange.nodes.update(n=signer, m=twin)", "every signing key belongs to one node"),
             ("exchange.old_invitations['a'] = 0", "there are old invitations from feature level 4 on"),
             ("exchange.feature_level = 4; exchange.old_invitations['a'] = 2**62", "in the order of log time"),
             (
@@ -345,6 +347,8 @@ class TestCheck:
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
         names["invited"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, invitation="a")
+        names["signer"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, signing_key=bytes(32))
+        names["twin"] = NodeRecord("m", "m:1", "m:2", is_voter=False, added_at=1, signing_key=bytes(32))
         exec(broken, names)
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exchange.check()

@@ -111,7 +111,7 @@ class ClusterHandlers(Handlers):
         service = self._service
         return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}
 
-    @Endpoint("GET", "/v1/key", (documents.ApiKey,), "API keys", problems=({400: ("no_keys",)},))
+    @Endpoint("GET", "/v1/key", (documents.ApiKey,), "API keys", problems=(problem_codes.NO_KEYS,))
     async def own_key(self, request: Request, _: Query) -> Answer:
         """The key of this request: its role and its accounts."""
         record = caller_of(request.scope).record

@@ -80,6 +80,8 @@ WITH_BODY: Final[Codes] = {413: ("body_too_large",), 415: ("unsupported_media_ty
 UNKNOWN_SYMBOL: Final[Codes] = {404: ("unknown_symbol",)}
 UNKNOWN_ASSET: Final[Codes] = {404: ("unknown_asset",)}
 UNKNOWN_ORDER: Final[Codes] = {404: ("unknown_order",)}
+UNKNOWN_FILL: Final[Codes] = {404: ("unknown_fill", "not_held")}
+NO_KEYS: Final[Codes] = {400: ("no_keys",)}
 PAYOUT: Final[Codes] = {
     409: (
         *("invalid_instrument", "already_settled", "out_of_range"),

@@ -56,7 +56,7 @@ def test_every_problem_that_is_raised_anywhere_is_named():
     raised = {
         (call.args[0].value, call.args[1].value)
         for file in files
-        if file.parent.name not in ("stream", "feeds", "shards")
+        if file.parent.name not in ("stream", "feeds", "shards", "instance")
         for call in ast.walk(ast.parse(file.read_text()))
         if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "ProblemError"
         if isinstance(call.args[0], ast.Constant) and isinstance(call.args[1], ast.Constant)

@@ -132,7 +132,7 @@ MALFORMED = [
     ("{}", "op: missing"),
     ('{"op":7}', "op: missing"),
     ('{"op":"subcribe"}', "did you mean subscribe"),
-    ('{"op":"subscribe"}', "channel: missing; expected book, l3, trades, orders, balances or positions"),
+    ('{"op":"subscribe"}', "channel: missing; expected book, l3, trades, orders, balances, positions or tape"),
     ('{"op":"subscribe","channel":"boook","symbol":"ACME"}', "did you mean book?"),
     ('{"op":"subscribe","channel":"book"}', "symbol: missing"),
     ('{"op":"subscribe","channel":"book","symbol":"A B"}', "is not valid; expected a string of 1 to 24"),
