@@ -811,10 +811,10 @@ class RaftbookClient:
         names = given(account=account, trade_id=_text(trade_id))
         return await self.signed("/v1/receipts/fill", names, await self.voters())
 
-    async def balance_receipt(self, account: str | None = None, *, before: int | None = None) -> str:
-        """Returns the receipt of what an account had before a time, in ns since the epoch. The default is now."""
+    async def balance_receipt(self, account: str | None = None, *, before: TimeLike | None = None) -> str:
+        """Returns the receipt of what an account had before a time. That is a time as in `fills`, by default now."""
         voters = await self.voters()
-        names = given(account=account, before=_text(await self.log_time() if before is None else before))
+        names = {**given(account=account), **times(before=await self.log_time() if before is None else before)}
         return await self.signed("/v1/receipts/balance", names, voters)
 
     async def log_time(self) -> int:

@@ -42,6 +42,10 @@ class Extent(Struct, frozen=True, array_like=True):
         last = self.gaps[-1].up_to if self.gaps else self.removed_up_to
         return last + 1 if last else 0
 
+    def lacks(self, index: int) -> bool:
+        """Whether this entry was removed, or lies in a gap."""
+        return index <= self.removed_up_to or any(gap.after < index <= gap.up_to for gap in self.gaps)
+
     def next_part(self, after: int) -> Span:
         """The first part without a gap that goes beyond `after`. If there is none, the last one, which may be empty."""
         begin = self.removed_up_to

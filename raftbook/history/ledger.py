@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from raftbook.history.conversion import large_blocks_with
-from raftbook.history.items import Place, decode_payout, decode_transfer
+from raftbook.history.items import Place, decode_payout, decode_transfer, place_of
 from raftbook.history.money.movements import (
     Change,
     buyers_fee_asset,
@@ -170,10 +170,7 @@ class Ledger:
         since = (yield from self._got_in(Blocks(lines[0].block + 1, _FRESH))) if lines else None
         if since is None:
             return []
-        balances = Counter({one.asset: fine_units(*one.balance) for one in self._holdings.balances})
-        latest = (line for block in self._blocks(Blocks(0, _FRESH, True)) for line in self._lines_in(block)[::-1])
-        for line in takewhile(lambda line: line.place.log_index > self._holdings.index, latest):
-            balances[line.change.asset] += _amount_of(line)  # The history has gone on since the question.
+        balances = self._at_end()
         balances.subtract(since)
         for line in self._lines_in(lines[0].block)[lines[0].position + 1 :]:
             balances[line.change.asset] -= _amount_of(line)
@@ -182,6 +179,54 @@ class Ledger:
             found.append(balances[line.change.asset])
             balances[line.change.asset] -= _amount_of(line)
         return found
+
+    def balances_before(self, time: int, block: int) -> Generator[None, None, dict[str, Number] | None]:
+        """The balances that were not zero before `time`, by asset. None if a gap hides them, or the ways disagree.
+
+        `block` is the first one that has an item of that time or later. The holdings must not be from before `time`.
+        """
+        extent, lines = self._reader.extent, self._lines_in(block)
+        last_before, first_after = self._indexes_around(time, block)
+        counted = []
+        if not extent.removed_up_to and all(first_after <= gap.after for gap in extent.gaps):
+            got = yield from self._got_in(Blocks(0, block - 1))
+            if got is not None:
+                got.update(_sums_of(line for line in lines if line.place.timestamp < time))
+                counted.append(got)
+        if last_before >= extent.complete_from:
+            since = yield from self._got_in(Blocks(block + 1, _FRESH))
+            if since is not None:
+                since.update(_sums_of(line for line in lines if line.place.timestamp >= time))
+                counted.append(self._at_end())
+                counted[-1].subtract(since)
+        if not counted or counted[0] != counted[-1] or extent.index < self._holdings.index:
+            return None
+        balances = {}
+        for asset, amount in counted[0].items():
+            decimals = self._holdings.assets[asset].decimals
+            if (units := Number(amount, MAX_DECIMALS).to_units(decimals)) is None:
+                return None
+            balances[asset] = Number(units, decimals)
+        return {asset: balance for asset, balance in balances.items() if balance.mantissa}
+
+    def _indexes_around(self, time: int, block: int) -> tuple[int, int]:
+        """The log indexes of anybody's last item before `time`, and of the next item. 0 and MAX_INTEGER without one."""
+        connection = self._reader.connection
+        (previous,) = connection.execute("SELECT max(number) FROM blocks WHERE number < ?", (block,)).fetchone()
+        items = [] if previous is None else read_block(connection, previous)[-1:]
+        items += read_fresh(connection) if block == _FRESH else read_block(connection, block)
+        places = [*map(place_of, items)]
+        return (
+            max((place.log_index for place in places if place.timestamp < time), default=0),
+            min((place.log_index for place in places if place.timestamp >= time), default=MAX_INTEGER),
+        )
+
+    def _at_end(self) -> Counter[str]:
+        """The balances at the end of the history, which may have gone on since the question. In fine units."""
+        balances = Counter({one.asset: fine_units(*one.balance) for one in self._holdings.balances})
+        latest = (line for block in self._blocks(Blocks(0, _FRESH, True)) for line in self._lines_in(block)[::-1])
+        balances.update(_sums_of(takewhile(lambda line: line.place.log_index > self._holdings.index, latest)))
+        return balances
 
     def _got_in(self, within: Blocks) -> Generator[None, None, Counter[str] | None]:
         """What the account got in these blocks, in fine units by asset. None if too many of them are large."""
@@ -213,6 +258,13 @@ def collected_fees(reader: Reader) -> Generator[None, None, bytes | None]:
 
 def _amount_of(line: Line) -> int:
     return fine_units(*line.change.amount)
+
+
+def _sums_of(lines: Iterable[Line]) -> Counter[str]:
+    sums: Counter[str] = Counter()
+    for line in lines:
+        sums[line.change.asset] += _amount_of(line)
+    return sums
 
 
 def _agreed(line: Line, counted: set[int]) -> Number | None:

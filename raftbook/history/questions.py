@@ -80,7 +80,7 @@ from raftbook.vocabulary.codes import (
 )
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, of_kind, split_events
 from raftbook.vocabulary.events import Trade
-from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, OrderStatus, Side
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, Number, OrderStatus, Side
 
 _T = TypeVar("_T")
 Steps = Generator[None, None, _T]
@@ -130,6 +130,14 @@ class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
     asset: str | None
     holdings: Holdings
     page: Find
+
+
+class FindBalances(Struct, frozen=True, array_like=True, tag="balances"):
+    """What an account had before the time `before`. Log time has reached that time at the log index of `holdings`."""
+
+    account: str
+    before: int
+    holdings: Holdings
 
 
 class FindFees(Struct, frozen=True, array_like=True, tag="fees"):
@@ -223,6 +231,7 @@ class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
 Question = (
     Find
     | FindLedger
+    | FindBalances
     | FindFees
     | FindCandles
     | FindWindows
@@ -259,6 +268,12 @@ class Lines(Struct, frozen=True, array_like=True):
     complete_from: int
     lines: list[Line]
     cursor: Cursor | None = None
+
+
+class Balances(Struct, frozen=True, array_like=True):
+    """The balances that are not zero, by asset. None if the history cannot count them."""
+
+    balances: dict[str, Number] | None
 
 
 class Fees(Struct, frozen=True, array_like=True):
@@ -433,6 +448,12 @@ def _find_ledger(reader: Reader, question: FindLedger) -> Steps[Lines]:
     direction = -1 if page.newest_first else 1
     lines = yield from ledger.with_balances(found[::direction])
     return Lines(reader.extent.complete_from, lines[::direction], following)
+
+
+def _find_balances(reader: Reader, question: FindBalances) -> Steps[Balances]:
+    block = _range_of(reader.connection, Find("transfers", 1, from_time=question.before)).first
+    ledger = Ledger(reader, question.account, None, question.holdings)
+    return Balances((yield from ledger.balances_before(question.before, block)))
 
 
 def _find_fees(reader: Reader) -> Steps[Fees]:
@@ -959,6 +980,8 @@ def answer(reader: Reader, question: Question) -> Steps[object]:
             steps: Steps[object] = _find(reader, question)
         case FindLedger():
             steps = _find_ledger(reader, question)
+        case FindBalances():
+            steps = _find_balances(reader, question)
         case FindFees():
             steps = _find_fees(reader)
         case FindCandles():

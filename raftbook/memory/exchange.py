@@ -72,6 +72,16 @@ class MemoryExchange(SyncClient):
             self._runner.pass_time((until_ns - self.log_time_now) / _NS_PER_S)
             self._service.pass_time(until_ns)
 
+    def balance_receipt(self, account: str | None = None, *, before: TimeLike | None = None) -> str:
+        """Returns a receipt with a key that is no secret. Without `before`, the clock first moves by one nanosecond.
+
+        A receipt counts only what happened before its time, and the latest commands have the time of the clock.
+        """
+        if before is None:
+            before = self.log_time_now + 1
+            self._runner.call(partial(self._pass_time, before))
+        return super().balance_receipt(account, before=before)
+
     def set_price(self, symbol: str, price: NumberLike) -> None:
         """The traders move the price at once, by real trades. The last one has this price.
 

@@ -158,8 +158,10 @@ class MemoryService:
     async def wait_joined(self, *, timeout_s: float) -> None:
         """There is no cluster to join."""
 
-    async def barrier(self, *, timeout_s: float) -> None:
-        """Every read is linearizable."""
+    async def barrier(self, *, timeout_s: float) -> None:  # noqa: ARG002
+        """Every read is linearizable. But as in a cluster, log time catches up with the clock."""
+        if self.state.exchange.time < self.log_time_now:
+            self._apply([])
 
     # What it tells about itself.
 

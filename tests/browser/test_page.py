@@ -498,3 +498,16 @@ async def test_a_fill_has_a_receipt_that_a_majority_has_signed(pages: Pages, clu
             await page.locator("#fill-rows button").first.click()
         receipt = (await (await download.value).path()).read_bytes()
         assert "account careful\n" in check_receipt(receipt, await client.voters()).text
+
+    async def with_other_price(route):
+        answer = await route.fetch()
+        await route.fulfill(response=answer, body=(await answer.text()).replace("price 7.77", "price 1.00"))
+
+    for node_id in ("n1", "n3"):
+        await page.route(f"{cluster.url(node_id)}/v1/receipts/*", with_other_price)
+    await page.locator("#fill-rows button").first.click()
+    await expect(page.get_by_text("It needs the signatures of 2 voters, but this page got 1.")).to_be_visible()
+    import os
+
+    if os.environ.get("RECEIPT_SHOT"):
+        await page.screenshot(path=os.environ["RECEIPT_SHOT"])  # TEMP

@@ -11,9 +11,10 @@ import pytest
 
 from raftbook.history import ledger, sections
 from raftbook.history import store as store_module
+from raftbook.history.items import place_of
 from raftbook.history.ledger import Holdings, Line
 from raftbook.history.money.sums import COLLECTED, Sums, fine_units
-from raftbook.history.questions import Find, FindFees, FindLedger, Lines
+from raftbook.history.questions import Balances, Find, FindBalances, FindFees, FindLedger, Lines
 from raftbook.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind
@@ -130,6 +131,30 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
                         if one in kept or not any(after < at <= up_to for after, up_to in holes):
                             expected.append(one)
                 assert found == expected, (life, account, extent)
+
+
+@pytest.mark.parametrize(
+    ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
+)
+def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_side_to_be_whole(tmp_path, seed, lives):
+    played, numbers = money_market(seed), Random(seed)
+    true, places = true_ledgers(played, tmp_path / "whole"), [*map(place_of, played.items())]
+    for life in range(lives):
+        with closing(live(tmp_path / str(life), played, numbers)) as store:
+            holes = [(after, up_to) for after, up_to in ((0, store.extent.removed_up_to), *store.extent.gaps) if up_to]
+            for account in ACCOUNTS * 4:
+                index = max(1, store.index - numbers.choice((0, 0, 7)))  # The history may be ahead of the question.
+                before = played.told[numbers.randint(1, index)].timestamp - numbers.randint(0, 1)
+                question = encode_plain(FindBalances(account, before, holdings_of(played, account, index)))
+                answer = encode_plain(answered(store, msgspec.msgpack.decode(question, type=FindBalances)))
+                found = msgspec.msgpack.decode(answer, type=Balances).balances
+                last = {line.change.asset: line.balance for line in true[account] if line.place.timestamp < before}
+                earlier = max((place.log_index for place in places if place.timestamp < before), default=0)
+                later = min((place.log_index for place in places if place.timestamp >= before), default=MAX_INTEGER)
+                is_whole_before = all(later <= after for after, _ in holes)
+                is_whole_after = all(up_to < earlier for _, up_to in holes)
+                expected = {asset: balance for asset, balance in last.items() if balance.mantissa}
+                assert found == (expected if is_whole_before or is_whole_after else None), (life, account, holes)
 
 
 def test_the_fees_are_those_of_the_ledger_and_unknown_if_a_part_is_missing(tmp_path):

@@ -11,6 +11,8 @@ from raftbook.notary.notes import Signer
 from raftbook.notary.receipts import check_receipt
 from raftbook.notary.voters import Voters
 from tests.instance.conftest import Venue, refusal
+from tests.support.contracts import CONTRACTS, trade
+from tests.support.keyed_venue import ADMIN
 
 MONEY = (
     "asset USD decimals=4",
@@ -73,6 +75,30 @@ async def test_no_voter_signs_a_balance_across_a_gap_of_its_history(venue, clien
     venue.enter(*TRADE)
     assert await refusal(client.balance_receipt(before=before_gap)) == (404, "not_held")
     assert body(await client.balance_receipt())[2:] == ["balance COIN 2", "balance USD 984.9800"]
+
+
+async def test_no_voter_signs_a_fill_of_a_gap_though_it_has_the_trade(venue, client):
+    first, second, third = venue.nodes.values()
+    with first.by_snapshot(), second.by_snapshot(), third.by_snapshot():
+        venue.enter(*TRADE)
+    assert len(await client.fills(account="alice")) == 1
+    assert await refusal(client.fill_receipt(1)) == (404, "not_held")
+
+
+async def test_a_voter_waits_for_a_time_that_is_just_ahead(venue, client):
+    before = venue.leader.log_time_now + 600_000_000
+    asyncio.get_running_loop().call_later(0.1, venue.enter, "alice deposits 5 USD ref=meanwhile")
+    assert body(await client.balance_receipt(before=before))[1:] == [f"before {before}", "balance USD 1005.0000"]
+
+
+async def test_the_fill_of_a_contract_has_its_real_price_and_any_client_order_id_stays_on_its_line(venue, client):
+    name = '"\\+%~'
+    sell, buy = trade("POWER", "-12.50", "1")
+    deposits = [{**one, "reference": "more"} for one in CONTRACTS[3:]]
+    await (await venue.client(client.url, ADMIN)).submit_many(
+        [CONTRACTS[2], *deposits, sell, {**buy, "client_order_id": name}]
+    )
+    assert {"price -12.50", f"client_order_id {name}"} <= {*body(await client.fill_receipt(1))}
 
 
 async def test_what_has_not_happened_or_is_anothers_is_refused(venue, client):

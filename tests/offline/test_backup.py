@@ -39,6 +39,7 @@ def node(tmp_path):
     node.enter_orders(10)
     write_history(node, 15)
     (node.folder / NODES_NAME).write_text("[0, []]")
+    (node.folder / "signing.key").write_text("no backup may have this")
     yield node
     node.close()
 

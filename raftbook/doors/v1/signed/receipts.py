@@ -2,26 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 
 from raftbook.doors.callers import caller_of
+from raftbook.doors.v1.http import problem_codes
 from raftbook.doors.v1.http.history import OF_ACCOUNT, fill_document
 from raftbook.doors.v1.reading.query import Query, integer_parameter, time_parameter
 from raftbook.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.errors import NotHeldError, NotReadyError, ProblemError
+from raftbook.history.extent import Extent
 from raftbook.history.items import place_of, trade_id_of
 from raftbook.history.ledger import Holdings
-from raftbook.history.questions import Find, FindLedger, Lines, Page
+from raftbook.history.questions import Balances, Find, FindBalances, FindExtent, Page
 from raftbook.json_format.numbers import number_text
 from raftbook.notary.receipts import balance_text, fill_text
 from raftbook.server.formats.problems import malformed
-from raftbook.vocabulary.types import Number
 
 AHEAD_NS: Final = 1_000_000_000
-"""A time that is further ahead of log time is refused. For a nearer one, the client may ask again."""
+"""A time that is further ahead of log time is refused. A node waits for a nearer one."""
+_ATTEMPTS: Final = 5
+_PAUSE_S: Final = 0.05
 
 _TRADE_ID: Final = integer_parameter("trade_id", "The trade.", minimum=1)._replace(required=True)
 _BEFORE: Final = time_parameter("before", "Count what happened before this time. Default: now.", default=0)
@@ -36,18 +40,21 @@ def _account_of(request: Request, query: Query) -> str:
 
 
 class ReceiptHandlers(SigningHandlers):
-    @signed_endpoint(
-        "/v1/receipts/fill", query=(OF_ACCOUNT, _TRADE_ID), problems={404: ("unknown_fill", NotHeldError.code)}
-    )
+    @signed_endpoint("/v1/receipts/fill", query=(OF_ACCOUNT, _TRADE_ID), problems=problem_codes.UNKNOWN_FILL)
     async def fill_receipt(self, request: Request, query: Query) -> Response:
         """The receipt of an account's fill, signed by this node. It counts with the signatures of a majority."""
         account, trade_id, wait_s = _account_of(request, query), query["trade_id"], query["wait_s"]
         voters = await self.settle(query)
         if trade_id > self._reads.state.exchange.journal.last_trade_id:
             await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
+        # Asked first: a gap that is filled between the two questions must still count.
+        extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
         question = Find("fills", 2, accounts=(account,), from_trade_id=trade_id)
         page = await self._reads.history.ask(question, Page, timeout_s=wait_s)
-        fills = [fill_document(one, self._reads) for one in page.answers if trade_id_of(one.item) == trade_id]
+        found = [one for one in page.answers if trade_id_of(one.item) == trade_id]
+        if found and extent.lacks(place_of(found[0].item).log_index):
+            raise NotHeldError(_LACKING)  # It may have the trade, but not what became of the order.
+        fills = [fill_document(one, self._reads) for one in found]
         if not fills and page.complete_from and trade_id <= self._reads.state.exchange.journal.last_trade_id:
             raise NotHeldError(f"{account} has no fill in trade {trade_id}, or {_LACKING}")
         if not fills:
@@ -66,34 +73,23 @@ class ReceiptHandlers(SigningHandlers):
         before = query["before"] if "before" in query else self._reads.log_time_now + 1
         if before > self._reads.log_time_now + AHEAD_NS:
             malformed("before", "is in the future; a voter signs only what has happened")
-        if self._reads.state.exchange.time < before:
-            await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
-        state = self._reads.state
-        if state.exchange.time < before:
-            raise NotReadyError("log time has not reached that time yet; try again in a moment")
-        exchange = state.exchange
-        now = Holdings(state.index, exchange.balances(account), dict(exchange.instruments), dict(exchange.assets))
-        balances = {asset: await self._balance(account, asset, before, now, wait_s) for asset in now.assets}
-        texts = {asset: number_text(amount) for asset, amount in balances.items() if amount.mantissa}
+        await self._wait_for_log_time(before, wait_s)
+        index, exchange = self._reads.state.index, self._reads.state.exchange
+        now = Holdings(index, exchange.balances(account), exchange.instruments, exchange.assets)
+        found = await self._reads.history.ask(FindBalances(account, before, now), Balances, timeout_s=wait_s)
+        if found.balances is None:
+            raise NotHeldError(_LACKING)
+        texts = {asset: number_text(amount) for asset, amount in found.balances.items()}
         return self.sign(balance_text(voters.cluster_id, account, before, texts))
 
-    async def _balance(self, account: str, asset: str, before: int, now: Holdings, wait_s: float) -> Number:
-        """Counts back from the first line of the ledger at that time or later, or else from the balance of now."""
-        later = FindLedger(account, asset, now, Find("transfers", 1, from_time=before))
-        page = await self._reads.history.ask(later, Lines, timeout_s=wait_s)
-        if page.complete_from and not await self._has_all_from(before, wait_s):
-            raise NotHeldError(_LACKING)
-        if not page.lines:
-            return next((one.balance for one in now.balances if one.asset == asset), Number(0, 0))
-        balance, amount = page.lines[0].balance, page.lines[0].change.amount
-        if balance is None:
-            raise NotHeldError(_LACKING)
-        return Number(balance.mantissa - amount.mantissa, balance.decimals)
-
-    async def _has_all_from(self, time: int, wait_s: float) -> bool:
-        """Whether the history's last gap is before this time: an earlier trade or transfer comes after the gap."""
-        for question in (Find(what, 1, to_time=time, newest_first=True) for what in ("trades", "transfers")):
-            page = await self._reads.history.ask(question, Page, timeout_s=wait_s)
-            if page.answers and place_of(page.answers[0].item).log_index >= page.complete_from:
-                return True
-        return False
+    async def _wait_for_log_time(self, time: int, wait_s: float) -> None:
+        """Returns when no later entry can have an earlier time. On an idle venue, it puts an entry through the log."""
+        for _ in range(_ATTEMPTS):
+            if self._reads.state.exchange.time >= time:
+                return
+            await asyncio.sleep(max(0, time - self._reads.log_time_now) / 1e9)
+            await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
+            if self._reads.state.exchange.time < time:
+                await asyncio.sleep(_PAUSE_S)  # The leader's clock is a little behind that of this node.
+        if self._reads.state.exchange.time < time:
+            raise NotReadyError("log time has not reached that time yet; try again in a moment")

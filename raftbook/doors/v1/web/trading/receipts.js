@@ -2,30 +2,48 @@
 
 import { save } from "../basics/csv.js";
 import { toast } from "../basics/toasts.js";
+import { fromBase64Url } from "../connection/signing.js";
 
 export async function saveReceipt(api, nodes, account, tradeId) {
+  const instead = `Use "raftbook receipt fill ${tradeId} --account ${account}".`;
   try {
-    const voters = (await api.get("/v1/voters")).document.match(/(?<=^voter )[^+\n]+/gm);
+    const voters = await keysOf((await api.get("/v1/voters")).document, instead);
     const target = `/v1/receipts/fill?account=${encodeURIComponent(account)}&trade_id=${tradeId}`;
     const answers = await Promise.allSettled(nodes.all.map((node) => api.getFrom(node, target)));
     const notes = answers.filter(({ value }) => value !== undefined).map(({ value }) => value.document);
     if (notes.length === 0) throw answers[0].reason;
-    const receipt = signedByMajority(notes, voters);
-    if (receipt === null) throw new Error(`This page reaches too few voters. Use "raftbook receipt fill ${tradeId}", or an instance of your own.`);
-    save(`receipt-${account}-${tradeId}.txt`, [receipt], "text/plain");
+    const [text, lines] = await mostSigned(notes, voters);
+    const majority = Math.floor(voters.size / 2) + 1;
+    if (lines.length < majority) throw new Error(`It needs the signatures of ${majority} voters, but this page got ${lines.length}. ${instead}`);
+    save(`receipt-${account}-${tradeId}.txt`, [`${text}\n${lines.sort().join("\n")}\n`], "text/plain");
   } catch (error) {
     toast("bad", "No receipt", error.message);
   }
 }
 
-/** Merges the notes of equal texts. Returns the one that has signatures of most `voters`, or null. `receipt check` verifies them. */
-function signedByMajority(notes, voters) {
-  const signatures = new Map();
-  for (const note of notes) {
-    const [text, lines] = note.split("\n\n");
-    const ofText = signatures.get(text) ?? signatures.set(text, new Map()).get(text);
-    for (const line of lines.split("\n")) if (voters.includes(line.split(" ")[1])) ofText.set(line.split(" ")[1], line);
-    if (2 * ofText.size > voters.length) return `${text}\n\n${[...ofText.values()].sort().join("\n")}\n`;
+/** The public key of each voter in the list, by id. It is null if the voter has none. */
+async function keysOf(list, instead) {
+  const keys = new Map();
+  for (const [, id, key] of list.matchAll(/^voter ([^+\n]+)(?:\+\w{8}\+(.+))?$/gm)) {
+    try {
+      keys.set(id, key === undefined ? null : await crypto.subtle.importKey("raw", fromBase64Url(key).slice(1), "Ed25519", false, ["verify"]));
+    } catch {
+      throw new Error(`This browser cannot check signatures on this page. ${instead}`);
+    }
   }
-  return null;
+  return keys;
+}
+
+/** [text, signature lines] of the text that the most voters have signed. One wrong signature would spoil the receipt, so each is checked. */
+async function mostSigned(notes, voters) {
+  const byText = new Map();
+  for (const note of notes) {
+    const text = String(note).replace(/(?<=\n)\n[^]*/, "");
+    const lines = byText.get(text) ?? byText.set(text, new Map()).get(text);
+    for (const [line, id, signature] of String(note).matchAll(/^— (\S+) ([A-Za-z0-9+/]{91}=)$/gm)) {
+      const key = voters.get(id);
+      if (key && (await crypto.subtle.verify("Ed25519", key, fromBase64Url(signature).slice(4), new TextEncoder().encode(text)))) lines.set(id, line);
+    }
+  }
+  return [...byText].map(([text, lines]) => [text, [...lines.values()]]).sort((one, other) => other[1].length - one[1].length)[0];
 }

@@ -1,0 +1,82 @@
+"""`raftbook receipt` and `raftbook cluster voters`: what they print, and their exit codes."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.main import app
+from raftbook.notary.receipts import balance_text
+from tests.cli.served_node import served_node
+from tests.support.contracts import trade
+from tests.support.money import MONEY
+from tests.support.signers import CLUSTER_ID, signed, voters
+
+TEXT = balance_text(CLUSTER_ID, "alice", 17, {"USD": "-1.50", "COIN": "2"})
+VALID = signed(TEXT, "n1 n3").format()
+
+
+@pytest.fixture(autouse=True)
+def _own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "voters").write_text(voters("n1 n2 n3").format())
+
+
+def raftbook(line, url=None, **options):
+    return CliRunner(**options).invoke(app, line.split(), env={"RAFTBOOK_URL": url})
+
+
+def test_the_text_of_a_balance_is_frozen():
+    lines = f"raftbook-receipt-v1\ncluster {CLUSTER_ID}\naccount alice\nbefore 17\nbalance COIN 2\nbalance USD -1.50\n"
+    assert lines == TEXT
+
+
+def test_check_prints_what_is_signed(tmp_path):
+    (tmp_path / "receipt").write_bytes(VALID.encode())
+    result = raftbook("receipt check receipt --voters voters -o table")
+    assert (result.exit_code, result.stdout) == (0, f"{TEXT}\nvalid: signed by n1, n3\n")
+
+
+@pytest.mark.parametrize(
+    ("receipt", "words"),
+    [
+        (VALID.replace("COIN 2", "COIN 3"), "does not fit the text"),
+        (signed(TEXT + "balance X 1\n" * 6_000, "n1 n2").format(), "longer than 64 KiB"),
+        (signed(TEXT.replace(CLUSTER_ID, "a" * 32), "n1 n2").format(), "belongs to the cluster aaaa"),
+        (signed(TEXT, "n1 n4").format() + signed(TEXT, "n1").signatures[0].format(), "only n1 signed it"),
+        (VALID.replace("\n", "\r\n"), "line endings"),
+        (None, "cannot read receipt"),
+    ],
+    ids=["changed", "too long", "other cluster", "one voter twice", "other line endings", "missing"],
+)
+def test_check_exits_with_1_and_shows_nothing_of_an_invalid_receipt(tmp_path, receipt, words):
+    if receipt is not None:
+        (tmp_path / "receipt").write_bytes(receipt.encode())
+    result = raftbook("receipt check receipt --voters voters")
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert words in result.stderr
+
+
+def test_receipts_are_valid_as_printed_also_in_an_ascii_locale(tmp_path):
+    with served_node(*MONEY, *trade("SPOT", "10", "2"), signs=True) as url:
+        (tmp_path / "voters").write_bytes(raftbook("cluster voters", url, charset="ascii").stdout_bytes)
+        for what, line in (("fill 1", "price 10.00"), ("balance --at 2023-01-01", "before 1672531200000000000")):
+            printed = raftbook(f"receipt {what} --account alice", url, charset="ascii").stdout_bytes
+            (tmp_path / "receipt").write_bytes(printed)
+            assert line in json.loads(raftbook("receipt check receipt --voters voters").stdout)["text"].splitlines()
+            as_json = raftbook(f"receipt {what} --account alice -o json", url).stdout
+            assert json.loads(as_json) == {"note": printed.decode()}
+        refused = raftbook("receipt fill 2 --account alice", url)
+        assert (refused.exit_code, refused.stdout) == (1, "")
+    for line in ("receipt fill 1 --account alice", "receipt balance --account alice", "cluster voters"):
+        undecided = raftbook(line, url)
+        assert (undecided.exit_code, undecided.stdout) == (3, "")
+
+
+def test_below_the_feature_level_the_exit_code_is_1():
+    with served_node(is_upgraded=False) as url:
+        result = raftbook("receipt balance --account alice", url)
+    assert result.exit_code == 1
+    assert "raftbook cluster upgrade" in result.stderr
