@@ -507,7 +507,3 @@ async def test_a_fill_has_a_receipt_that_a_majority_has_signed(pages: Pages, clu
         await page.route(f"{cluster.url(node_id)}/v1/receipts/*", with_other_price)
     await page.locator("#fill-rows button").first.click()
     await expect(page.get_by_text("It needs the signatures of 2 voters, but this page got 1.")).to_be_visible()
-    import os
-
-    if os.environ.get("RECEIPT_SHOT"):
-        await page.screenshot(path=os.environ["RECEIPT_SHOT"])  # TEMP

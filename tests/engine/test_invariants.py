@@ -68,7 +68,7 @@ class TestCheck:
             ("book.asks.best.price = book.asks.best.rank = 100", "a level is found under its price"),
             ("registry.last_order_id = 1", "order ids rise and none repeats"),
             ("del registry.orders[1]", "found under its id"),
-            ("registry.orders[9] = registry.orders[1]", "found under its own id"),
+            ("registry.last_order_id = 9; registry.orders[9] = registry.orders[1]", "found under its own id"),
             ("book.listing.closed_net_quantity += 1", "bought = sold"),
             ("registry.closed.queues['bob'].clear()", "every closed order waits to be forgotten"),
             ("registry.closed.by_account['dave'] = {}", "listed where it has closed orders"),
@@ -347,8 +347,8 @@ class TestCheck:
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
         names["invited"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, invitation="a")
-        names["signer"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, signing_key=bytes(32))
-        names["twin"] = NodeRecord("m", "m:1", "m:2", is_voter=False, added_at=1, signing_key=bytes(32))
+        names["signer"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, signing_key="A" * 43)
+        names["twin"] = NodeRecord("m", "m:1", "m:2", is_voter=False, added_at=1, signing_key="A" * 43)
         exec(broken, names)
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exchange.check()

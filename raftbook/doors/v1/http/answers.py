@@ -301,8 +301,8 @@ class Alive(Struct, kw_only=True, forbid_unknown_fields=True):
 class TapeBlocks(Struct, kw_only=True, forbid_unknown_fields=True):
     """The `hashes` of the blocks from `first` on, in base64. The node has sealed `size` blocks."""
 
-    first: Count
-    size: Count
+    first: Index
+    size: Index
     hashes: list[str]
 
 
