@@ -285,6 +285,8 @@ class Auditor:
         except ProblemError:
             receipt = ""
         fill = dict(line.partition(" ")[::2] for line in receipt.partition("\n\n")[0].splitlines())
+        if any(fill.get(name) != asked for name, asked in names.items()):
+            receipt = ""  # A signed note about something else proves nothing.
         if receipt:
             await asyncio.sleep(2 * ROUND_S)
             await self._confirm(insists=True)
@@ -297,7 +299,7 @@ class Auditor:
             raise self.folder.accuse("fill_not_public", message, files)
         follower.suspects.clear()
         if follower.books is books:
-            follower.leave(f"it has told a fill in trade {told['trade_id']} that the voters do not sign", has_lied=True)
+            follower.leave(f"it reported a fill in trade {told['trade_id']} that the voters do not sign", has_lied=True)
 
     # What the owner asks.
 

@@ -168,7 +168,7 @@ class TestWithRealNodes:
         while b"trading" not in shown:
             shown += os.read(terminal, 65_536)
         nodes = children_of(process_id)
-        assert len(nodes) == 3
+        assert len(nodes) == 4  # Three nodes and the instance.
         os.close(terminal)
         os.waitpid(process_id, 0)
         assert [node for node in nodes if runs(node)] == []
@@ -182,7 +182,7 @@ class TestWithRealNodes:
                 assert line, "it ended by itself"
                 assert time.monotonic() < deadline
             nodes = children_of(process.pid)
-            assert len(nodes) == 3
+            assert len(nodes) == 4  # Three nodes and the instance.
             process.send_signal(ending)
             stdout, stderr = process.communicate(timeout=60)
         assert process.returncode == exit_code

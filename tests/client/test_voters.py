@@ -171,3 +171,12 @@ async def test_below_the_feature_level_nothing_is_signed_and_after_the_upgrade_t
         cluster.leader.execute(RaiseLevel(SIGNING_LEVEL))
         asyncio.get_running_loop().call_later(0.5, cluster.leader.enter_keys)
         assert signers_of(await cluster.client().voters()) == ("n1", "n2", "n3")
+
+
+async def test_one_node_cannot_replay_what_a_majority_has_signed_earlier(cluster):
+    client = cluster.client()
+    trusted = await client.voters()
+    cluster.instead["n1"][PATH] = PlainTextResponse(trusted)
+    cluster.instead["n2"][PATH] = cluster.instead["n3"][PATH] = refusing(503, "no_quorum")
+    with pytest.raises(NoQuorumError):
+        await client.signed(PATH, {}, trusted)

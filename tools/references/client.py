@@ -45,6 +45,8 @@ _STANDARD: Final = frozenset(
     ]
 )
 """Names in annotations that are Python's own."""
+_PARSED: Final = frozenset(["Voters"])
+"""Parsed forms that a method accepts beside their text. Users pass the text."""
 _NAME: Final = re.compile(r"(?<![\w.\"])(?:asyncio\.)?([A-Z]\w+)")
 """A type in an annotation, but not one of another library, such as httpx.Headers."""
 _ALIASES: Final = {
@@ -79,7 +81,7 @@ def public_names() -> list[tuple[str, Any]]:
 def types_in(annotations: Iterable[str]) -> list[str]:
     """The names of raftbook's types in annotations, each once."""
     found = [name for annotation in annotations for name in _NAME.findall(annotation)]
-    return [name for name in dict.fromkeys(found) if name not in _STANDARD]
+    return [name for name in dict.fromkeys(found) if name not in _STANDARD | _PARSED]
 
 
 def _section(name: str, thing: Any) -> Iterator[str]:

@@ -26,9 +26,13 @@ _NOT_DEFINITE: Final = (408, 421, 429)
 
 
 class Answers:
-    """What each URL has answered: a note whose signatures are not checked yet, or an error. Pure."""
+    """What each URL has answered: a note whose signatures are not checked yet, or an error. Pure.
 
-    def __init__(self) -> None:
+    A text counts only if `least_urls` have answered with it. Otherwise one node could replay an old note of a majority.
+    """
+
+    def __init__(self, least_urls: int = 1) -> None:
+        self._least_urls = least_urls
         self.notes: dict[str, Note] = {}
         self.errors: dict[str, RaftbookError] = {}
 
@@ -42,7 +46,10 @@ class Answers:
             with suppress(InvalidNoteError):  # A wrong signature spoils only the answer that has it.
                 for part in [voters.verified(note) for voters in voters_of(note.text)]:
                     merged[note.text] = merged.get(note.text, part).merged(part)
+        urls = Counter(note.text for note in self.notes.values())
         for note in sorted(merged.values(), key=lambda note: -len(note.signatures)):
+            if urls[note.text] < self._least_urls:
+                continue
             if all(len(voters.signers(note)) >= voters.majority for voters in voters_of(note.text)):
                 return note
         return None
@@ -77,7 +84,7 @@ class Collector:
 
     async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters) -> Note:
         """See `RaftbookClient.signed`."""
-        answers, note = await self._collect(path, parameters, lambda _: [voters])
+        answers, note = await self._collect(path, parameters, lambda _: [voters], min(voters.majority, len(self._urls)))
         if note is None:
             raise answers.failure(voters.majority, self._http.authenticator.node_at)
         return note
@@ -103,9 +110,13 @@ class Collector:
         raise error
 
     async def _collect(
-        self, path: str, parameters: Mapping[str, str], voters_of: Callable[[str], Iterable[Voters]]
+        self,
+        path: str,
+        parameters: Mapping[str, str],
+        voters_of: Callable[[str], Iterable[Voters]],
+        least_urls: int = 1,
     ) -> tuple[Answers, Note | None]:
-        answers = Answers()
+        answers = Answers(least_urls)
         asking = {asyncio.create_task(self._ask(url, path, parameters, answers)) for url in self._urls}
         try:
             while asking and answers.signed_by(voters_of) is None:
