@@ -55,6 +55,8 @@ QUERIES = {
     "/v1/settlements": ["", "limit=5"],
     "/v1/transfers": ["", "limit=5"],
     "/v1/ledger": ["account=alice&limit=1000", "account=u0", "account=venue&limit=5", "account=alice&asset=A0&limit=5"],
+    "/v1/receipts/fill": ["account=alice&trade_id=1"],
+    "/v1/receipts/balance": ["account=alice"],
     "/v1/history": ["", "checksum_from=1"],
     "/v1/cluster/nodes/{node_id}/certificate": ["request=x"],
     "/api/v3/exchangeInfo": ["", "symbol=S0"],
@@ -84,6 +86,8 @@ REFUSED = ("/certificate", "/hmac-secret")
 """This node has no secrets. Neither answer depends on the market."""
 NO_REFERENCE_PRICE = ("/referencePrice", "/calculation")
 """These instruments have no price band. Neither answer depends on the market."""
+NO_KEY = "/v1/key"
+"""This node requires no keys."""
 
 UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
@@ -130,6 +134,7 @@ async def market(size: int) -> MemoryNode:
         [parse_command(f"{who} 1 RAIN @ 0.50 id=r{n}") for n in numbers for who in (f"u{n} buy", "alice sell")]
     )
     service = MemoryNode(config=replace(make_config(), ranking=RankingConfig(enabled=True)))
+    entries.append([service.config.nodes[0].to_command()._replace(signing_key=service.signer.logged_key)])
     for commands in entries:
         assert all(report.execution.accepted for report in await service.submit(commands, wait_s=1))
     assert service.state.exchange.journal.last_trade_id == 3 * size
@@ -197,7 +202,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
                 with counted(works, f"{path}?{query}".removesuffix("?")) as work:
                     answer = await http.get(target, headers={"X-MBX-APIKEY": "alice"})
                 status = 404 if path in UNKNOWN else 409 if path.endswith(REFUSED) else 200
-                status = 400 if path.endswith(NO_REFERENCE_PRICE) else status
+                status = 400 if path.endswith((*NO_REFERENCE_PRICE, NO_KEY)) else status
                 assert answer.status_code == status, f"{target}: {answer.text}"
                 work.answer_bytes = len(answer.content)
     channels = [MarketChannel(name, "S0") for name in MARKET_CHANNELS]

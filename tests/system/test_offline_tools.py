@@ -80,7 +80,7 @@ async def test_folders_are_read_while_their_nodes_trade(make_cluster, tmp_path):
         (one["command"]["op"], one["command"]["account"], one["command"]["client_order_id"])
         for line in lines
         for one in line["commands"]
-        if one["origin"] != "configuration"
+        if one["origin"] != "configuration" and "signing_key" not in one["command"]
     }
     assert named <= sent
     assert len(named) > 60
@@ -151,7 +151,7 @@ async def test_a_node_whose_peers_are_down_is_set_aside_and_comes_back_when_they
         again, told = await asyncio.to_thread(rebuild, cluster, damaged, "--no-rejoin")
         assert again["set_aside"] != rebuilt["set_aside"]
         assert [line for line in told if "waiting" in line] == []
-        assert [path.name for path in cluster.data_folder(damaged).iterdir()] == ["rebuilt.txt"]
+        assert {path.name for path in cluster.data_folder(damaged).iterdir()} == {"rebuilt.txt", "signing.key"}
         cluster.start()
         await cluster.wait_for_role(damaged, "follower")
         await check_against_logs(cluster, clients)
