@@ -19,6 +19,8 @@ from raftbook_bench.kit.processes import DEADLINE_S, nodes_of, three_nodes
 
 HIGHEST: Final = Load("websocket", 6, 6, 1_000, is_binary=True)
 STEADY: Final = Load("websocket", rate=300)
+SLOW: Final = Load("websocket", rate=20)
+"""For many instances. They share one core here, so at a higher rate that core would be measured, and not the node."""
 _LOOK_AGAIN_S: Final = 0.01
 
 
@@ -28,7 +30,7 @@ def instance_steps(bench: Bench) -> dict[str, tuple[int, Load]]:
     return {
         "1 instance, the highest rate": (1, HIGHEST),
         "1 instance, 300 orders/s": (1, STEADY),
-        f"{many} instances, 300 orders/s": (many, STEADY),
+        f"{many} instances, 20 orders/s": (many, SLOW),
     }
 
 

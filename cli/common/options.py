@@ -73,6 +73,13 @@ def group_of(hint: Any) -> Group | None:
     return first if isinstance(first, Group) else None
 
 
+def group_with(hint: type, name: str, option: Any, default: Any) -> Group:
+    """The options of a NamedTuple, of which one is declared differently."""
+    group = group_of(hint)
+    assert group is not None, "it is a NamedTuple"
+    return Group(hint, [_option(name, option, default) if one.name == name else one for one in group.options])
+
+
 # ---------------------------------------------------------------- the fields of commands
 
 _OTHER_NAMES: Final = {

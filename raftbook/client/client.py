@@ -800,7 +800,7 @@ class RaftbookClient:
             ProblemError: the nodes refuse, such as with `feature_not_enabled`.
         """
         earlier = None if trusted is None else Voters.parse(trusted)
-        await self.cluster()
+        await self._learn_voters()
         return (await Collector(self._http, self.urls, self._timeout_s).voters(earlier)).format()
 
     async def fill_receipt(self, trade_id: int, account: str | None = None) -> str:
@@ -829,7 +829,8 @@ class RaftbookClient:
         code, and otherwise NoQuorumError if no majority signs the same text.
         """
         listed = Voters.parse(voters)
-        await self._learn_cluster()
+        if not self._nodes.are_known:
+            await self._learn_voters()
         try:
             return (await Collector(self._http, self.urls, self._timeout_s).signed(path, parameters, listed)).format()
         except NoQuorumError:
@@ -970,6 +971,16 @@ class RaftbookClient:
 
     async def _ask(self, path: str, parameters: dict[str, str], wait_s: float = 0.0) -> Answer:
         return await read_anywhere(self._http, self._nodes, path, parameters, timeout_s=self._timeout_s, wait_s=wait_s)
+
+    async def _learn_voters(self) -> None:
+        """Learns the addresses of the nodes. If one node refuses the key, the others may still take it."""
+        url = self.url
+        try:
+            await self.cluster()
+        except ProblemError as error:
+            if error.status != 401 or len(self._nodes) == 1:
+                raise
+            self._nodes.move_on(url)
 
     async def _learn_cluster(self) -> None:
         if not self._nodes.are_known:

@@ -13,7 +13,7 @@ from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
-NO_KEY: Final = "this node requires an API key; send `authenticate` first"
+NO_KEY: Final = "this server requires an API key; send `authenticate` first"
 
 
 class Rules:

@@ -6,8 +6,10 @@ What one node says never accuses the venue. It only makes the follower take new 
 from __future__ import annotations
 
 import asyncio
+import secrets
 import time
 from base64 import b64encode
+from collections import deque
 from contextlib import suppress
 from typing import Final, NoReturn
 
@@ -31,30 +33,46 @@ from raftbook.instance.books import Books, Breach
 from raftbook.instance.folder import InstanceFolder, Record
 from raftbook.instance.follower import Follower
 from raftbook.json_format import Json, dumps
-from raftbook.notary.checkpoints import Checkpoint
-from raftbook.notary.notes import Note
+from raftbook.notary.checkpoints import Checkpoint, digest_text
+from raftbook.notary.notes import Note, lines_by_name
 from raftbook.notary.voters import Voters
-from raftbook.tape.blocks import HASH_BYTES, HASHES_KEPT
+from raftbook.tape.blocks import HASH_BYTES, HASHES_KEPT, Blocks, Tree
 from raftbook.tape.records import encode_books
+from raftbook.vocabulary.types import SECOND_NS
 
 _log = get_logger()
 
 ROUND_S: Final = 1.0
 STALE_S: Final = 10.0
-"""Books are stale after so long without a confirmation."""
+"""Books are stale after this time without a confirmation."""
 UNLINKED_S: Final = 1.0
-"""They are stale after so long without a node. Moving to another node takes less."""
+"""They are stale after this time without a node. Moving to another node takes less."""
 BEHIND_S: Final = 3.0
 """How long the node that sends the tape may lag behind the majority."""
 OPEN_BLOCK_S: Final = 10
 """How far the second of the open block may be from the cluster's time, after a read that must have sealed it."""
 VOTERS_S: Final = 10.0
-"""How often the list of voters is read."""
-_SECOND_NS: Final = 1_000_000_000
+"""How often the list of voters is read, and the voters prove that their checkpoints are new."""
+HASHES_S: Final = 20.0
+"""How long a node may take to send the hashes that the instance has missed."""
+_LINEARIZABLE: Final = "linearizable"
 
 
 class _Page(msgspec.Struct):
     hashes: list[bytes]
+
+
+async def _hashes_of(node: RaftbookClient, first: int, end: int) -> bytes:
+    """Those that this node shows of the blocks from `first` to before `end`."""
+    hashes = b""
+    async with asyncio.timeout(HASHES_S):
+        while (block := first + len(hashes) // HASH_BYTES) < end:
+            page = await node.get("/v1/tape/blocks", {"from": str(block)})
+            more = b"".join(msgspec.convert(page.document, _Page).hashes)
+            if len(more) < HASH_BYTES:
+                break
+            hashes += more
+    return hashes[: (end - first) * HASH_BYTES]
 
 
 class Auditor:
@@ -70,8 +88,10 @@ class Auditor:
         self._confirmed: tuple[float, int] | None = None
         """When the last round with a confirmation began, by the loop and by the wall clock."""
         self._recorded_books: Books | None = None
-        """The record knows since when these have followed the tape."""
+        """The books of the last line of the record. Other books begin with an unchecked period."""
         self._last_size = -1
+        self._least_size = 0
+        """The size that the voters have last signed with a nonce. A smaller checkpoint is an old one."""
         self._voters_read_at = float("-inf")
         self._fault: asyncio.Future[NoReturn] = asyncio.get_running_loop().create_future()
 
@@ -123,12 +143,13 @@ class Auditor:
             try:
                 if self.problem is not None or began - self._voters_read_at > VOTERS_S:
                     await self.read_voters()
+                    self._least_size = (await self._newest(nonce=secrets.token_hex(16))).size
                 await self._check_suspect()
                 await self._confirm(insists=False)
             except (VenueFaultError, StorageError, UnreadableTapeError):
                 raise
             except RaftbookError as error:
-                if getattr(error, "status", None) == 401:
+                if error.code in ("key_revoked", "unauthenticated"):  # A majority refuses the key.
                     raise
                 self.problem = str(error)
             await asyncio.sleep(max(ROUND_S / 10, began + ROUND_S - loop.time()))
@@ -155,65 +176,80 @@ class Auditor:
 
     # A round.
 
-    async def _newest(self, *, is_linearizable: bool) -> Checkpoint:
-        consistency = {"consistency": "linearizable"} if is_linearizable else {}
-        checkpoint = Checkpoint.parse(await self._client.signed("/v1/checkpoint", consistency, self.voters))
+    async def _newest(self, **parameters: str) -> Checkpoint:
+        """The checkpoint that a majority signs."""
+        checkpoint = Checkpoint.parse(await self._client.signed("/v1/checkpoint", parameters, self.voters))
         self.voters.check_cluster(checkpoint.cluster_id, "the venue's checkpoint")
         return checkpoint
 
-    async def _confirm(self, *, insists: bool) -> None:
-        """Compares the books' tree with the newest checkpoint. Raises NoQuorumError if it confirms nothing.
+    async def _proven_newest(self) -> Checkpoint:
+        """A checkpoint whose signatures prove that the venue has no more blocks."""
+        checkpoint = await self._newest(nonce=secrets.token_hex(16), consistency=_LINEARIZABLE)
+        if checkpoint.extensions.get("consistency") != _LINEARIZABLE:
+            raise NoQuorumError("the voters got another request than the instance has sent")
+        return checkpoint
 
-        A linearizable read seals an open block. It also proves that voters with fewer blocks do not merely lag.
+    async def _checkpoint(self, known_size: int, *, insists: bool) -> Checkpoint:
+        """The newest checkpoint. It has fewer blocks than `known_size` only if the venue really has.
+
+        A linearizable read seals an open block, and lets voters that lag catch up. `insists` asks for one at once.
         """
+        signed = None if insists else await self._newest()
+        if signed is None or signed.size < known_size:
+            signed = await self._newest(consistency=_LINEARIZABLE)
+        if signed.size < known_size and (proven := await self._proven_newest()).size < known_size:
+            return proven
+        if signed.size < max(known_size, self._least_size) or signed.extensions:
+            raise NoQuorumError("the nodes show an old checkpoint")
+        return signed
+
+    async def _confirm(self, *, insists: bool) -> None:
+        """Compares the books' tree with the newest checkpoint. Raises NoQuorumError if it confirms nothing."""
         began = asyncio.get_running_loop().time(), time.time_ns()
         follower, record = self.follower, self.folder.record
         books = None if follower.is_refuted else follower.books
-        size, chain, second = (
-            (0, b"", 0) if books is None else (books.blocks.tree.size, books.blocks.chain, books.blocks.second)
-        )
-        insists, self._last_size = insists or (bool(chain) and size == self._last_size), size
-        signed = await self._newest(is_linearizable=insists)
-        if not insists and signed.size < max(size, 0 if record is None else record.tree.size):
-            signed = await self._newest(is_linearizable=True)
-        own = None
-        if books is not None and await follower.reach(lambda: books.blocks.tree.size >= signed.size, BEHIND_S):
-            own = books.blocks.tree_at(signed.size)
-        hashes = None if record is None else await self._hashes_between(record, signed, books)
+        blocks = Blocks() if books is None else books.blocks
+        size, is_open, second = blocks.tree.size, bool(blocks.chain), blocks.second
+        insists, self._last_size = insists or (is_open and size == self._last_size), size
+        signed = await self._checkpoint(max(size, 0 if record is None else record.tree.size), insists=insists)
+        is_reached = books is not None and await follower.reach(lambda: blocks.tree.size >= signed.size, BEHIND_S)
+        own = blocks.tree_at(signed.size) if is_reached else None
+        hashes = None if record is None else await self._hashes_between(record, signed, blocks)
         if books is None or follower.books is not books or follower.is_refuted:
             raise NoQuorumError(follower.problem or "the instance takes new books")
-        is_made_up = (
-            insists
-            and chain
-            and signed.size == size
-            and abs(self._client.log_time_now // _SECOND_NS - second) > OPEN_BLOCK_S
-        )
+        stays_open = insists and is_open and signed.size == size
+        is_made_up = stays_open and abs(self._client.log_time_now // SECOND_NS - second) > OPEN_BLOCK_S
         if own is None or own.root != signed.root or signed.size < size or is_made_up:
             has_lied = own is not None or signed.size < size
             problem = "its tape is not the one that the majority signs" if has_lied else "it lags behind the majority"
             follower.leave(problem, has_lied=has_lied)
-            raise NoQuorumError(f"the node that has sent the tape was left: {problem}")
+            raise NoQuorumError(f"the instance has left the node that sent the tape: {problem}")
         if books.breach is not None and books.breach.block < signed.size:
             raise self._broken(books, books.breach, signed)
-        if hashes is None:
+        await self._record(books, signed, own, hashes)
+        self._confirmed, self.problem = began, None
+
+    async def _record(self, books: Books, signed: Checkpoint, tree: Tree, hashes: bytes | None) -> None:
+        """Extends the record by `hashes`. Without them, it begins a new one."""
+        record = self.folder.record
+        if record is None or hashes is None:
             if record is not None:
                 _log.warning(
                     "the venue no longer has the hashes that follow the record; beginning a new one",
                     old_record=str(self.folder.path / "earlier" / str(record.tree.size)),
                 )
-            await asyncio.to_thread(self.folder.begin, signed, own, books.time)
+            await asyncio.to_thread(self.folder.begin, signed, tree, books.time)
             self._recorded_books = books
-        elif hashes and record is not None:
+        elif hashes:
             has_missed = self._recorded_books is not books and books.first_checked_block > record.tree.size
             checked_from = (books.first_checked_block, books.first_time) if has_missed else None
             await asyncio.to_thread(self.folder.extend, signed, hashes, books.time, checked_from)
             self._recorded_books = books
-        self._confirmed, self.problem = began, None
 
-    async def _hashes_between(self, record: Record, signed: Checkpoint, books: Books | None) -> bytes | None:
+    async def _hashes_between(self, record: Record, signed: Checkpoint, blocks: Blocks) -> bytes | None:
         """The hashes that lead from the record to the checkpoint; None if the nodes no longer keep them.
 
-        They are the books' own, or else those of any node. If a majority of the voters has none that fit, it is a fork.
+        They are the own ones, or else those of any node. If a majority signs hashes that do not fit, it is a fork.
         """
         first = record.tree.size
         if signed.size <= first:
@@ -221,27 +257,20 @@ class Auditor:
                 return b""
             what = f"has only {signed.size}" if signed.size < first else "signs another root for them"
             raise self._forked(signed, f"the voters had confirmed {first} blocks, and now a majority {what}")
-        if books is not None and books.blocks.first_hash <= first:
-            own = books.blocks.hashes(first, signed.size)
-            if record.tree.extended(own).root == signed.root:
-                return own
+        own = blocks.hashes(first, signed.size) if blocks.first_hash <= first else b""
+        if record.tree.extended(own).root == signed.root:
+            return own
         if signed.size - first > HASHES_KEPT:
             return None
         unfit: set[str] = set()
         for url in self._client.urls:
-            with suppress(RaftbookError, msgspec.ValidationError):
-                node, hashes = self._client.at(url), b""
-                answer = await node.get("/v1/checkpoint", {"size": str(signed.size)})
-                while first + len(hashes) // HASH_BYTES < signed.size:
-                    page = await node.get("/v1/tape/blocks", {"from": str(first + len(hashes) // HASH_BYTES)})
-                    more = b"".join(msgspec.convert(page.document, _Page).hashes)
-                    if len(more) < HASH_BYTES:
-                        break
-                    hashes = (hashes + more)[: (signed.size - first) * HASH_BYTES]
+            with suppress(RaftbookError, TimeoutError, msgspec.ValidationError):
+                hashes = await _hashes_of(self._client.at(url), first, signed.size)
                 if record.tree.extended(hashes).root == signed.root:
                     return hashes
-                unfit.update(self.voters.signers(Note.parse(str(answer.document)))[:1])
-        if len(unfit) < self.voters.majority:
+                unfit.add(digest_text(hashes))
+        proof = await self._newest(size=str(signed.size), hashes_from=str(first))
+        if proof.root != signed.root or proof.extensions.get("hashes") not in unfit:
             raise NoQuorumError(f"no node has shown the hashes from block {first} on")
         raise self._forked(
             signed, f"the {signed.size} blocks that a majority signs do not continue the {first} that it had confirmed"
@@ -271,35 +300,41 @@ class Auditor:
         return self.folder.accuse("priority_broken", f"the confirmed tape breaks the rules: {breach.error}", files)
 
     async def _check_suspect(self) -> None:
-        """A fill that the tape lacks counts against the venue only with a receipt, and after its block is sealed."""
+        """A fill that the tape lacks counts against the venue only with a receipt, and after its block is confirmed."""
         follower, books = self.follower, self.follower.books
         if not follower.suspects or books is None:
             return
-        account, told = follower.suspects[0]
-        names = {"account": account, "trade_id": str(told["trade_id"])}
+        follower.suspects.rotate(-1)  # If this one stays undecided, the next round takes another.
+        suspect = follower.suspects[-1]
+        trade_id = str(suspect.told["trade_id"])[:20]
         try:
+            names = {"account": suspect.account, "trade_id": trade_id}
             receipt = await self._client.signed("/v1/receipts/fill", names, self.voters)
         except NoQuorumError:
-            follower.suspects.rotate(-1)
             return
-        except ProblemError:
-            receipt = ""
-        fill = dict(line.partition(" ")[::2] for line in receipt.partition("\n\n")[0].splitlines())
-        if any(fill.get(name) != asked for name, asked in names.items()):
-            receipt = ""  # A signed note about something else proves nothing.
-        if receipt:
-            await asyncio.sleep(2 * ROUND_S)
-            await self._confirm(insists=True)
-        if receipt and follower.books is books and books.breach is None and books.lacks(fill):
+        except ProblemError as refusal:
+            if refusal.code == NotHeldError.code:
+                _log.warning("a fill cannot be checked", trade_id=trade_id, why=str(refusal))
+                follower.suspects = deque(fill for fill in follower.suspects if fill is not suspect)
+                return
+        else:
+            await self._check_receipt(books, receipt)
+        follower.forget(suspect.url)
+        if follower.books is books and follower.url == suspect.url:
+            follower.leave(f"it reported a fill in trade {trade_id} that the voters do not sign", has_lied=True)
+
+    async def _check_receipt(self, books: Books, receipt: str) -> None:
+        """Raises VenueFaultError if the confirmed tape of these books lacks the fill."""
+        fill = lines_by_name(Note.parse(receipt).text)
+        self.voters.check_cluster(fill.get("cluster", ""), "the receipt")
+        await asyncio.sleep(2 * ROUND_S)
+        self._least_size = (await self._proven_newest()).size  # It seals the block of the fill.
+        await self._confirm(insists=False)
+        if self.follower.books is books and books.breach is None and books.lacks(fill):
             assert self.folder.checkpoint is not None
-            message = (
-                f"a majority signs the fill of {account} in trade {told['trade_id']}, but the tape does not have it"
-            )
+            what = f"the fill of {fill['account']} in trade {fill['trade_id']}"
             files = {"receipt": receipt, "checkpoint": self.folder.checkpoint.note.format()}
-            raise self.folder.accuse("fill_not_public", message, files)
-        follower.suspects.clear()
-        if follower.books is books:
-            follower.leave(f"it reported a fill in trade {told['trade_id']} that the voters do not sign", has_lied=True)
+            raise self.folder.accuse("fill_not_public", f"a majority signs {what}, but the tape lacks it", files)
 
     # What the owner asks.
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Mapping
-from hashlib import sha256
 from typing import Annotated, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -13,15 +12,17 @@ from msgspec import Meta, Struct
 from raftbook.errors import TapeError, UnreadableTapeError
 from raftbook.history.items import trade_id_of
 from raftbook.json_format.market import public_trade_to_json
+from raftbook.notary.checkpoints import digest_text
 from raftbook.tape.blocks import Blocks, tree_of
 from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import encode_books
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.snapshot_rows import Natural
 
 TRADES_KEPT: Final = 200_000
-"""An own fill is compared with the tape if it is one of so many latest trades."""
+"""How many of the latest trades are kept, to compare own fills with them."""
 
 _MessageT = TypeVar("_MessageT")
 
@@ -60,14 +61,10 @@ def read_message(message: Mapping[str, object], kind: type[_MessageT]) -> _Messa
 
 
 class Witness(NamedTuple):
-    """What a voter has shown: the SHA-256 of its books at a log index."""
+    """What a voter has signed: the digest of its books at a log index."""
 
     log_index: int
-    digest: bytes
-
-    @classmethod
-    def of(cls, snapshot: Snapshot) -> Witness:
-        return cls(snapshot.sequence, sha256(snapshot.books).digest())
+    digest: str
 
 
 class Breach(NamedTuple):
@@ -83,7 +80,7 @@ class Books:
     """`index` is the log index that they have reached. After a `breach`, only the blocks follow the tape.
 
     `witnesses` are compared with the books when these reach their log index. Their voters then move to `agree` or to
-    `differ`.
+    `differ`. `agreed_index` is the log index at which the last of them was compared. Fills count only after it.
     """
 
     def __init__(self, first: Snapshot) -> None:
@@ -93,14 +90,14 @@ class Books:
         except ValueError as error:
             raise UnreadableTapeError(str(error)) from error
         self.mirror = Mirror(first.books, first.sequence, first.timestamp)
-        self.index = self.first_index = first.sequence
+        self.index = self.agreed_index = first.sequence
         self.time = self.first_time = first.timestamp
         self.first_checked_block = first.size + bool(first.chain)
         self.breach: Breach | None = None
         self.witnesses: dict[str, Witness] = {}
         self.agree: list[str] = []
         self.differ: list[str] = []
-        self._trades: OrderedDict[int, bytes] = OrderedDict()
+        self._trades: OrderedDict[int, tuple[bytes, Instrument]] = OrderedDict()
         self._open_block: tuple[bytes, list[Entry]] = (first.chain, [])
 
     def take(self, update: Update) -> list[EntryResult]:
@@ -134,7 +131,7 @@ class Books:
             return None
         for touched in result.touched:
             for trade in touched.trades:
-                self._trades[trade_id_of(trade)] = trade
+                self._trades.setdefault(trade_id_of(trade), (trade, touched.instrument))
         while len(self._trades) > TRADES_KEPT:
             self._trades.popitem(last=False)
         return result
@@ -143,22 +140,24 @@ class Books:
         """Compares the books, which are those of this log index, with each witness up to it."""
         due = [voter for voter, witness in self.witnesses.items() if witness.log_index <= up_to]
         if due:
-            digest = sha256(encode_books(self.mirror.exchange)).digest()
+            self.agreed_index = up_to
+            digest = digest_text(self.blocks.place + encode_books(self.mirror.exchange))
             for voter in due:
                 (self.agree if self.witnesses.pop(voter).digest == digest else self.differ).append(voter)
 
     def lacks(self, fill: Mapping[str, object]) -> bool:
         """Whether a trade of the checked period is not on the tape as `fill` tells it. The books have its log index."""
         trade_id, log_index = (str(fill.get(name)) for name in ("trade_id", "log_index"))
-        if not (trade_id.isdecimal() and log_index.isdecimal()):
+        if not all(number.isdecimal() and len(number) < 20 for number in (trade_id, log_index)):
             return True
         is_forgotten = len(self._trades) == TRADES_KEPT and int(trade_id) < next(iter(self._trades))
-        if int(log_index) <= self.first_index or is_forgotten:
+        if int(log_index) <= self.agreed_index or is_forgotten:
             return False
         if int(trade_id) not in self._trades:
             return True
-        trade = decode_trade(self._trades[int(trade_id)])
-        public = {"symbol": trade.symbol, **public_trade_to_json(trade, self.mirror.exchange.instruments[trade.symbol])}
+        encoded, instrument = self._trades[int(trade_id)]
+        trade = decode_trade(encoded)
+        public = {"symbol": trade.symbol, **public_trade_to_json(trade, instrument)}
         if "order_id" in fill and str(fill["order_id"]) not in (str(trade.maker_order_id), str(trade.taker_order_id)):
             return True
         return any(str(public[name]) != str(fill.get(name)) for name in ("symbol", "price", "quantity", "log_index"))

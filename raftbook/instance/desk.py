@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import weakref
 from collections.abc import Collection, Mapping
+from functools import partial
 from typing import Final, NoReturn
 
 from raftbook.config.cluster import LimitsConfig
@@ -20,6 +21,7 @@ from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
 from raftbook.instance.auditor import Auditor
 from raftbook.json_format import DEFAULT_ACCOUNT, OPERATIONS, value_of_field
+from raftbook.security.authentication import unauthenticated
 from raftbook.sharding.desk import ShardDesk, ShardVisit
 from raftbook.sharding.shard_map import VENUE, Routed, ShardMap
 from raftbook.sharding.shards import Shards, Upstream
@@ -48,11 +50,17 @@ class _NoMap(ShardMap):
         return Routed({**fields, **ids, "op": op}, (VENUE,))
 
 
+def _only(key: KeyRecord, key_id: str) -> KeyRecord:
+    if key_id != key.key_id:
+        raise unauthenticated("an instance takes only the key that it was started with; use a node with any other key")
+    return key
+
+
 class InstanceDesk(ShardDesk):
     """`key` is the instance's own, or None if it has none. `origin` names it and its start, for signatures."""
 
     def __init__(self, venue: Upstream, auditor: Auditor, key: KeyRecord | None, origin: str) -> None:
-        keys = None if key is None else Keys(origin, {key.key_id: key}.get)
+        keys = None if key is None else Keys(origin, partial(_only, key))
         rules = Rules(current=None if keys is None else keys.current)
         super().__init__(Shards(_NoMap(auditor, key), {VENUE: venue}, VENUE), LimitsConfig(), rules, keys)
         self.venue = venue

@@ -29,6 +29,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftbook.errors import DataFolderError, InvalidNoteError, StorageError, VenueFaultError
+from raftbook.member.signing_key import SIGNING_KEY_NAME
 from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.notes import MOST_NOTE_BYTES, Note
 from raftbook.notary.voters import Voters
@@ -159,6 +160,8 @@ class InstanceFolder:
     def _load(self) -> None:
         has_blocks, has_checkpoint = ((self.path / name).exists() for name in ("blocks", "checkpoint"))
         if not (has_blocks or has_checkpoint or (self.path / "voters").exists()):
+            if (self.path / SIGNING_KEY_NAME).exists():
+                raise DataFolderError(f"{self.path} is the folder of a node; give the instance its own --data-dir")
             return
         with self._using("voters") as path:
             note = Note.parse(self._read_note(path))

@@ -1,7 +1,7 @@
 """Gets books that a majority of the voters has, and then the tape, from one node after the other.
 
-The first books come from one node. The voters show theirs too, and the instance uses the books only once a majority
-had the same. So whatever contradicts them later is a fault of the tape.
+The first books come from one node. The voters sign a digest of theirs, and the instance uses the books only once a
+majority had the same. So whatever contradicts them later is a fault of the tape.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NamedTuple, NoReturn
 
 from structlog import get_logger
 
@@ -23,23 +23,29 @@ from raftbook.errors import NoQuorumError, ProblemError, RaftbookError, TapeErro
 from raftbook.feed import Feed
 from raftbook.instance.books import Books, Snapshot, Update, Witness, read_message
 from raftbook.json_format.market import ORDERS, TAPE
-from raftbook.notary.notes import Note
+from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.voters import Voters
 
 _log = get_logger()
 
 EVENTS_KEPT: Final = 100_000
-"""So much of the past can local subscribers resume from."""
+"""How far back local subscribers can resume."""
 MOST_ACCOUNTS: Final = 50
-"""The fills of so many accounts are compared with the tape. Further accounts get a warning."""
+"""The most accounts whose fills are compared with the tape. Further accounts get a warning."""
 MOST_FILLS: Final = 100_000
-"""So many fills may wait for the tape, or for the auditor. A node that sends more is left."""
-ANSWER_S: Final = 2.0
+"""The most fills that may wait for the tape, or for the auditor. The follower leaves a node that sends more."""
+WITNESS_S: Final = 5.0
+"""How long a voter may take to sign its books."""
 BOOKS_S: Final = 30.0
-"""How long a node may take to send its books."""
+"""How long a node may take to send books that a majority has."""
 
-Fill = tuple[str, Mapping[str, Any]]
-"""An account, and a trade of it as the channel `orders` has it."""
+
+class Fill(NamedTuple):
+    """An own trade, as the node at `url` has `told` it on the channel `orders`."""
+
+    url: str
+    account: str
+    told: Mapping[str, Any]
 
 
 class Follower:
@@ -62,8 +68,11 @@ class Follower:
         self._client = client
         self._voters = voters
         self._accounts: dict[str, None] = {}
-        self._unchecked_fills: deque[tuple[int, Fill]] = deque()
+        self._unchecked_fills: deque[Fill] = deque()
         self._following: asyncio.Task[None] | None = None
+        """The task that moves the `books`. It is None while new ones are taken."""
+        self._fills_after = 0
+        """Fills resume from before the last message of the tape, since they may arrive after it."""
         self._moved = asyncio.Event()
         self._has_new_account = asyncio.Event()
 
@@ -94,21 +103,21 @@ class Follower:
         if has_lied:
             _log.warning("a node has sent something false; taking new books", url=self.url, problem=problem)
             self.is_refuted = True
-        if self.url is not None and self._following is not None:
+        if self._following is not None:
             self.problem = problem
             self._following.cancel()
 
     async def run(self) -> NoReturn:
-        """Raises ProblemError if the venue refuses the key."""
         failures, url = 0, None
         while True:
             urls = sorted(self._client.urls)
             url = urls[(urls.index(url) + 1) % len(urls)] if url in urls else self._client.url
-            self._following = following = asyncio.create_task(self._follow(url), name="tape")
+            following = asyncio.create_task(self._follow(url), name="tape")
             try:
                 await asyncio.wait([following])
             finally:
                 following.cancel()
+                self._following = None
             error = None if following.cancelled() else following.exception()
             failures = failures + 1 if self.url is None else 0
             self.url, self.lost = None, self.lost or (asyncio.get_running_loop().time(), time.time_ns())
@@ -117,7 +126,7 @@ class Follower:
             await pause(failures)
 
     def _take_failure(self, url: str, error: BaseException) -> None:
-        if not isinstance(error, RaftbookError | TimeoutError) or getattr(error, "status", None) == 401:
+        if not isinstance(error, RaftbookError | TimeoutError):
             raise error
         self.problem = f"{url}: {str(error) or 'no answer in time'}"
         code = getattr(error, "code", None)
@@ -142,16 +151,19 @@ class Follower:
         books = None if self.is_refuted else self.books
         async with self._subscribed(url, None if books is None else books.index) as connection:
             if books is None:
-                books = await self._adopt(url, connection, await _next_of_tape(connection))
+                async with asyncio.timeout(BOOKS_S):
+                    books = await self._adopt(url, connection)
+            self._following = asyncio.current_task()
+            self._unchecked_fills.clear()  # This node tells them again.
             await connection.send({"op": "ping"})  # A stale node says so before it answers.
-            subscribing = asyncio.create_task(self._subscribe_accounts(connection, books))
+            subscribing = asyncio.create_task(self._subscribe_accounts(connection))
             try:
                 while True:
                     message = await _next(connection)
                     if message.get("type") == "pong":
                         self.url, self.lost, self.problem = url, None, None
                     elif message.get("channel") == ORDERS:
-                        self._take_fills(message)
+                        self._take_fills(url, message)
                     elif message.get("type") == "snapshot":
                         self.is_refuted = True
                         raise NoQuorumError("the node no longer has the tape that comes next")
@@ -165,6 +177,7 @@ class Follower:
     def _take_tape(self, books: Books, update: Update) -> None:
         for result in books.take(update):
             self.feed.apply(result)
+        self._fills_after = update.first_sequence - 1
         if books.breach is None:
             self.feed.advance(books.index)
         self.delivery.changed()
@@ -172,11 +185,11 @@ class Follower:
 
     # New books.
 
-    async def _adopt(self, url: str, connection: StreamConnection, message: Mapping[str, object]) -> Books:
+    async def _adopt(self, url: str, connection: StreamConnection) -> Books:
         """Follows the tape from these books until a majority of the voters has had the same. Then it serves them."""
-        first, voters = read_message(message, Snapshot), self._voters()
+        first, voters = read_message(await _next_of_tape(connection), Snapshot), self._voters()
         books = Books(first)
-        asking = (self._witness(other, first, is_source=other == url) for other in self._client.urls)
+        asking = (self._witness(other, books.index) for other in self._client.urls)
         books.witnesses = {voter: witness for seen in await asyncio.gather(*asking) for voter, witness in seen.items()}
         books.hear_witnesses(books.index)
         while len(books.agree) < voters.majority:
@@ -185,34 +198,32 @@ class Follower:
             if len(books.agree) + len(books.witnesses) < voters.majority:
                 if books.differ:
                     raise UnreadableTapeError(f"its books differ from those of {', '.join(books.differ)}")
-                raise NoQuorumError("no majority of the voters has shown its books")
+                raise NoQuorumError("no majority of the voters has signed its books")
             books.take(read_message(await _next_of_tape(connection), Update))
         if books.breach is not None:
             raise books.breach.error
         books.witnesses.clear()
-        self.books, self.is_refuted = books, False
-        self._unchecked_fills.clear()
+        self.books, self.is_refuted, self._fills_after = books, False, books.index
         self.feed.restore(books.mirror.exchange, books.index)
         self.delivery.start_again()
         self._moved.set()
         _log.info("books taken", url=url, log_index=books.index, same_at=sorted(books.agree))
         return books
 
-    async def _witness(self, url: str, first: Snapshot, *, is_source: bool) -> dict[str, Witness]:
-        """The voter at this address with its books, from `first` on. Empty if it is no voter, or does not answer."""
-        with suppress(RaftbookError, TimeoutError):
-            async with asyncio.timeout(ANSWER_S):
-                answer = await self._client.at(url).get("/v1/checkpoint", {"at_least": str(first.sequence)})
-            names = self._voters().signers(Note.parse(str(answer.document)))[:1]
-            if is_source or not names:
-                return dict.fromkeys(names, Witness.of(first))
-            async with self._subscribed(url, None) as connection:
-                return {names[0]: Witness.of(read_message(await _next_of_tape(connection), Snapshot))}
+    async def _witness(self, url: str, at_least: int) -> dict[str, Witness]:
+        """Maps each voter that has signed this node's answer to what it has signed. Empty without such an answer."""
+        with suppress(RaftbookError, TimeoutError, KeyError, ValueError):
+            async with asyncio.timeout(WITNESS_S):
+                answer = await self._client.at(url).get("/v1/checkpoint", {"books": "true", "at_least": str(at_least)})
+            signed, voters = Checkpoint.parse(str(answer.document)), self._voters()
+            witness = Witness(int(signed.extensions["log_index"]), signed.extensions["books"])
+            if signed.cluster_id == voters.cluster_id and witness.log_index >= at_least:
+                return dict.fromkeys(voters.signers(signed.note), witness)
         return {}
 
     # Own fills.
 
-    async def _subscribe_accounts(self, connection: StreamConnection, books: Books) -> None:
+    async def _subscribe_accounts(self, connection: StreamConnection) -> None:
         subscribed = 0
         with suppress(RaftbookError):  # The reader of the connection notices its end.
             while True:
@@ -220,25 +231,30 @@ class Follower:
                 for account in self.accounts[subscribed:]:
                     subscribed += 1
                     names = {"channel": ORDERS, "account": account, "request_id": account}
-                    await connection.send({"op": "subscribe", **names, "from_sequence": books.index})
+                    await connection.send({"op": "subscribe", **names, "from_sequence": self._fills_after})
                 await self._has_new_account.wait()
 
-    def _take_fills(self, message: Mapping[str, object]) -> None:
+    def _take_fills(self, url: str, message: Mapping[str, object]) -> None:
         index, events = message.get("sequence"), message.get("events", [])
         if type(index) is not int or not isinstance(events, list):
             raise UnreadableTapeError("a message of the channel `orders` cannot be read")
         for event in events:
             if isinstance(event, dict) and "trade_id" in event:
-                self._unchecked_fills.append((index, (str(message.get("account")), {**event, "log_index": index})))
+                self._unchecked_fills.append(Fill(url, str(message.get("account")), {**event, "log_index": index}))
         if len(self._unchecked_fills) + len(self.suspects) > MOST_FILLS:
-            self.suspects.clear()
+            self.forget(url)
             raise UnreadableTapeError("it sends fills, but not their tape")
 
     def _check_fills(self, books: Books) -> None:
-        while self._unchecked_fills and self._unchecked_fills[0][0] <= books.index and books.breach is None:
-            _, fill = self._unchecked_fills.popleft()
-            if books.lacks(fill[1]):
+        fills = self._unchecked_fills
+        while fills and fills[0].told["log_index"] <= books.index and books.breach is None:
+            fill = fills.popleft()
+            if books.lacks(fill.told):
                 self.suspects.append(fill)
+
+    def forget(self, url: str) -> None:
+        """Drops the fills that this node has told, since it lies."""
+        self.suspects = deque(fill for fill in self.suspects if fill.url != url)
 
 
 async def _next(connection: StreamConnection) -> Mapping[str, object]:
@@ -257,7 +273,6 @@ async def _next(connection: StreamConnection) -> Mapping[str, object]:
 
 
 async def _next_of_tape(connection: StreamConnection) -> Mapping[str, object]:
-    async with asyncio.timeout(BOOKS_S):
-        while (message := await _next(connection)).get("channel") != TAPE:
-            pass
+    while (message := await _next(connection)).get("channel") != TAPE:
+        pass
     return message

@@ -4,23 +4,39 @@
     1204
     CsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=
 
-The lines are the cluster's id, the number of blocks, and the root of their tree.
+The lines are the cluster's id, the number of blocks, and the root of their tree. On request, a voter adds extension
+lines. With them, no node can speak for another, or replay what a majority once signed:
+
+    nonce 5f0c…               the caller's random text, so the note is new
+    consistency linearizable  with a nonce: how the voter has read
+    hashes_from 1200          a block, and
+    hashes qW3x…              the SHA-256 of the hashes from that block on
+    log_index 5831            a log index, and
+    books 0n9T…               the SHA-256 of the books there, and of their place in the tape
 """
 
 from __future__ import annotations
 
 import re
 from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from hashlib import sha256
 from typing import Final, NamedTuple
 
 from raftbook.errors import InvalidNoteError
-from raftbook.notary.notes import Note
+from raftbook.notary.notes import Note, lines_by_name
 
-_TEXT: Final = re.compile(r"raftbook/([0-9a-f]{32})\n(0|[1-9][0-9]{0,17})\n([A-Za-z0-9+/]{43}=)\n")
+_TEXT: Final = re.compile(r"raftbook/([0-9a-f]{32})\n(0|[1-9][0-9]{0,17})\n([A-Za-z0-9+/]{43}=)\n((?:\S+ \S+\n)*)")
 
 
-def checkpoint_text(cluster_id: str, size: int, root: bytes) -> str:
-    return f"raftbook/{cluster_id}\n{size}\n{b64encode(root).decode()}\n"
+def checkpoint_text(cluster_id: str, size: int, root: bytes, **extensions: object) -> str:
+    lines = "".join(f"{name} {value}\n" for name, value in extensions.items())
+    return f"raftbook/{cluster_id}\n{size}\n{b64encode(root).decode()}\n{lines}"
+
+
+def digest_text(data: bytes) -> str:
+    """A SHA-256, as an extension line has it."""
+    return b64encode(sha256(data).digest()).decode()
 
 
 class Checkpoint(NamedTuple):
@@ -30,6 +46,7 @@ class Checkpoint(NamedTuple):
     size: int
     root: bytes
     note: Note
+    extensions: Mapping[str, str]
 
     @classmethod
     def parse(cls, data: str | bytes) -> Checkpoint:
@@ -38,4 +55,4 @@ class Checkpoint(NamedTuple):
         match = _TEXT.fullmatch(note.text)
         if match is None:
             raise InvalidNoteError("this is not a checkpoint; expected the file `checkpoint` of an instance's folder")
-        return cls(match[1], int(match[2]), b64decode(match[3]), note)
+        return cls(match[1], int(match[2]), b64decode(match[3]), note, lines_by_name(match[4]))

@@ -136,6 +136,8 @@ class Signer:
 def decoded(data: str | bytes) -> str:
     """Returns `data` as text, if a note may have its size and its characters. Raises InvalidNoteError."""
     raw = data.encode(errors="surrogatepass") if isinstance(data, str) else data
+    if not raw:
+        raise InvalidNoteError("it is empty; the command that wrote it may have failed")
     if len(raw) > MOST_NOTE_BYTES:
         raise InvalidNoteError(f"it is longer than {MOST_NOTE_BYTES // 1024} KiB, the limit for a signed note")
     try:
@@ -150,6 +152,11 @@ def decoded(data: str | bytes) -> str:
             "line endings"
         )
     return text
+
+
+def lines_by_name(text: str) -> dict[str, str]:
+    """Maps the first word of each line to its rest. Of lines with the same first word, the last counts."""
+    return dict(line.partition(" ")[::2] for line in text.splitlines())
 
 
 def _signature(number: int, line: str) -> Signature:

@@ -96,7 +96,12 @@ def run(
 async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, listener: socket.socket) -> None:
     """Serves from the first confirmed books on, until it is canceled. Raises the errors of `run`."""
     await _read_voters(auditor)
-    cluster, key = await client.cluster(), await _own_key(client, api_key)
+    cluster = await client.cluster()
+    try:
+        name, key = msgspec.convert(cluster.get("name"), str), await _own_key(client, api_key)
+    except msgspec.ValidationError as error:
+        detail = f"{client.url} does not answer as a node does ({error}); give another --url"
+        raise ProblemError(200, "unexpected_answer", detail) from error
     desk = InstanceDesk(Upstream(VENUE, client), auditor, key, f"instance.{time.time_ns():x}")
     listen = (
         "{}:{}".format(*listener.getsockname()[:2])
@@ -104,7 +109,7 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
         else f"[::1]:{listener.getsockname()[1]}"
     )
     routes = [*InstanceHandlers(desk, cluster).routes(), Stream(desk).route, *page_routes(lambda: [listen])]
-    door = door_with(routes, partial(with_node_headers, desk, cluster["name"]))
+    door = door_with(routes, partial(with_node_headers, desk, name))
     app = Entrance([door], partial(admit, desk), AllowedOrigins(lambda: [listen], listen), RequestCounts(), ())
     server = BoundedServer(lambda _: app, desk.limits)
     auditing, telling = asyncio.create_task(auditor.run()), asyncio.create_task(desk.tell_staleness())
@@ -119,9 +124,7 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
         if not auditing.done():
             listener.listen(LISTEN_BACKLOG)
             server.start([listener])
-            _log.info(
-                "instance ready", page=f"http://{listen}/", cluster=cluster["name"], voters=list(auditor.voters.names)
-            )
+            _log.info("instance ready", page=f"http://{listen}/", cluster=name, voters=list(auditor.voters.names))
         await asyncio.shield(auditing)
     finally:
         if server.started:

@@ -7,17 +7,20 @@ from hashlib import sha256
 from struct import Struct
 from typing import Final, NamedTuple, final
 
-from raftbook.vocabulary.types import MAX_INTEGER
+from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS
 
 HASH_BYTES: Final = 32
 HASHES_KEPT: Final = 262_144
-"""A node has the hashes of so many of the latest blocks: 8 MiB, and at least three days."""
+"""How many of the latest hashes a node keeps. They take 8 MiB, and cover at least three days."""
 TREES_KEPT: Final = 600
-"""A node signs the tree of so many of the latest sizes."""
+"""How many of the latest sizes a node signs."""
 
-_SECOND_NS: Final = 1_000_000_000
 _NO_CHAIN: Final = bytes(HASH_BYTES)
 _place_of_entry: Final = Struct(">qq").pack
+
+
+def _leaf_hash(chain: bytes) -> bytes:
+    return sha256(b"\x00" + chain).digest()
 
 
 def _node_hash(left: bytes, right: bytes) -> bytes:
@@ -87,15 +90,20 @@ class Blocks:
         return self._trees[-1]
 
     @property
+    def place(self) -> bytes:
+        """Names the whole tape so far: the root as it would be with the open block sealed."""
+        return self.tree.extended(_leaf_hash(self.chain) if self.chain else b"").root
+
+    @property
     def first_hash(self) -> int:
         """The first block whose hash is kept. Blocks count from 0."""
         return self.tree.size - len(self._hashes) // HASH_BYTES
 
     def add(self, log_index: int, time: int, tape: bytes) -> bytes:
         """Take the next entry. Returns the hash of the block that it seals, or no bytes. O(size of the tape)."""
-        second, sealed = time // _SECOND_NS, b""
+        second, sealed = time // SECOND_NS, b""
         if self.chain and second > self.second:
-            sealed = sha256(b"\x00" + self.chain).digest()
+            sealed = _leaf_hash(self.chain)
             self.chain, self.second = b"", 0
             self._seal(sealed)
         if tape:

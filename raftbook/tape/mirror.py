@@ -187,7 +187,7 @@ class Mirror:
             maker = self._in_uncross(book, trade, trade.maker_order_id, BUY + SELL - side)
             self._uncross(book, trade, maker, self._in_uncross(book, trade, trade.taker_order_id, side))
             return
-        _require(trade.taker_order_id not in self._shown.orders, "a resting order takes")
+        _require(trade.taker_order_id not in self._shown.orders, "the taker of a trade already rests in the book")
         first = first_at(book.opposite_of(side), trade.price)
         if first is not None and first.order_id != trade.maker_order_id:
             raise TapeBreachError(_passes(trade, first))

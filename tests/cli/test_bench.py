@@ -29,7 +29,7 @@ from raftbook.errors import BusyError
 from raftbook.json_format import dumps, report_to_json
 from raftbook.server.formats.problems import problem_json
 from raftbook.simulation.workload import OrderFlow
-from raftbook_bench import binance, client, cluster, engine, feed, fix, history, neighbours, recovery, shards
+from raftbook_bench import binance, client, cluster, engine, feed, fix, history, instances, neighbours, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
 from raftbook_bench.kit import processes
@@ -227,6 +227,13 @@ async def test_subscribers_get_every_update(bench):
     assert figures["commit_to_delivery_p50_ms"] >= 0
 
 
+async def test_instances_keep_up_with_the_cluster(bench, monkeypatch):
+    monkeypatch.setattr(instances, "instance_steps", lambda _: {"two": (2, instances.STEADY)})
+    [figures] = figures_of(await instances.measure_instances(bench)).values()
+    assert figures["instances_without_a_gap"] == 2
+    assert figures["orders_per_s"] > 0
+
+
 async def test_one_shard_and_two(bench, monkeypatch):
     monkeypatch.setattr(shards, "TURNS", 1)
     measured = figures_of(await shards.measure_shards(bench))
@@ -403,7 +410,7 @@ def test_a_run_that_is_ended_ends_its_nodes(tmp_path):
         (["cluster", "--doubling"], "use it with engine"),
         (["engine", "--subscribers", "5"], "use it with feed or all"),
         (["engine", "--seconds", "0"], "expected a number of seconds above zero"),
-        (["moon"], "expected engine, cluster, recovery, feed, shards, neighbours, binance, fix, client, history or"),
+        (["moon"], "expected engine, cluster, recovery, feed, instances, shards, neighbours, binance, fix, client"),
         (["cluster", "--scenario", "moon"], "--scenario moon matches none of: one at a time over HTTP at the leader; "),
         (["cluster", "--against", "stock", "--rate", "500"], "--against stock cannot measure 500 orders/s"),
         (["cluster", "--plot", "picture"], "must end in .png or .svg"),

@@ -12,6 +12,7 @@ from raftbook.notary.receipts import balance_text
 from tests.cli.served_node import served_node
 from tests.support.contracts import trade
 from tests.support.money import MONEY
+from tests.support.server import free_listener, url_of
 from tests.support.signers import CLUSTER_ID, signed, voters
 
 TEXT = balance_text(CLUSTER_ID, "alice", 17, {"USD": "-1.50", "COIN": "2"})
@@ -80,3 +81,13 @@ def test_below_the_feature_level_the_exit_code_is_1():
         result = raftbook("receipt balance --account alice", url)
     assert result.exit_code == 1
     assert "raftbook cluster upgrade" in result.stderr
+
+
+def test_the_commands_of_an_instance_say_who_does_not_answer(monkeypatch):
+    monkeypatch.setattr("raftbook.process.instance.PATIENCE_S", 0)
+    with free_listener() as nobody:
+        url = url_of(nobody)
+    status = raftbook("instance status", url)
+    assert (status.exit_code, "start one with `raftbook instance start`" in status.stderr) == (1, True)
+    start = raftbook(f"instance start --listen {url.removeprefix('http://')}", url)
+    assert (start.exit_code, f"no node answers at {url}" in start.stderr) == (3, True)

@@ -61,6 +61,19 @@ class Instance:
         return self.auditor.follower.url
 
 
+class _Replaceable:
+    """Serves with the app that `apps` has at the time."""
+
+    def __init__(self, apps, url):
+        self._apps, self._url, self._first = apps, url, apps[url]
+
+    async def __call__(self, scope, receive, send):
+        await self._apps[self._url](scope, receive, send)
+
+    def __getattr__(self, name):
+        return getattr(self._first, name)
+
+
 class Venue:
     def __init__(self, folder, stack, *, is_upgraded=True):
         self._folder, self._stack = folder, stack
@@ -73,8 +86,9 @@ class Venue:
             self.leader.enter_keys()
 
     async def open(self):
-        for url, node in self.nodes.items():
-            await self._stack.enter_async_context(serve(NodeApp(node), self.listeners[url]))
+        self.apps = {url: NodeApp(node) for url, node in self.nodes.items()}
+        for url, listener in self.listeners.items():
+            await self._stack.enter_async_context(serve(_Replaceable(self.apps, url), listener))
         self._stack.callback(asyncio.create_task(self._keep_time()).cancel)
         return self
 
@@ -97,8 +111,8 @@ class Venue:
     async def client(self, url, key=ALICE):
         return await self._stack.enter_async_context(RaftbookClient(url, api_key=key and format_key(key), timeout_s=5))
 
-    async def instance(self, name="alice", key=ALICE, voters=None) -> Instance:
-        """Returns when it serves, or has stopped."""
+    async def instance(self, name="alice", key=ALICE, voters=None, *, waits=True) -> Instance:
+        """Returns when it serves, or has stopped, if it `waits`."""
         folder, listener = InstanceFolder(self._folder / name), free_listener()
         upstream = await self.client(next(iter(self.nodes)), key)
         auditor = Auditor(upstream, folder, voters)
@@ -110,7 +124,7 @@ class Venue:
         url = url_of(listener)
         instance = Instance(url, folder.path, auditor, await self.client(url, key), asyncio.create_task(run()))
         self._stack.push_async_callback(instance.stop)
-        while not (auditor.has_confirmed or instance.task.done()):  # noqa: ASYNC110 (virtual time)
+        while waits and not (auditor.has_confirmed or instance.task.done()):  # noqa: ASYNC110 (virtual time)
             await asyncio.sleep(0.1)
         await asyncio.sleep(0.1)
         if instance.task.done() and not isinstance(instance.task.exception(), RaftbookError):

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import json
-from base64 import b64decode
+from base64 import b64decode, b64encode
 
 import pytest
 from msgspec.structs import replace
+from starlette.responses import JSONResponse
 from structlog.testing import capture_logs
 
-from raftbook.errors import ProblemError, StorageError, VenueFaultError
+from raftbook.errors import NoQuorumError, ProblemError, StorageError, VenueFaultError
 from raftbook.instance import auditor
 from raftbook.instance.folder import InstanceFolder
+from raftbook.instance.follower import Fill
 from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.notes import Signer
 from raftbook.notary.voters import Voters
@@ -100,12 +102,97 @@ async def test_a_false_tape_of_one_node_brings_a_warning_and_new_books(venue, fo
     assert encode_books(instance.auditor.follower.feed.exchange) == encode_books(venue.leader.state.exchange)
 
 
-async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue):
+@pytest.mark.parametrize("trade_id", [7, "9" * 5000, "one"], ids=["unknown", "huge", "no number"])
+async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue, trade_id):
     instance = await venue.instance()
     liar = instance.source
-    instance.auditor.follower.suspects.append(("alice", {"trade_id": 7}))
+    instance.auditor.follower.suspects.append(Fill(liar, "alice", {"trade_id": trade_id}))
     await venue.trade(1)
     assert (await assert_sound(instance, venue))["node_url"] != liar
+
+
+def answer_for_all(venue, path, answer):
+    """One node stands behind all addresses, as if it had given false ones. `answer` gets and returns a text."""
+
+    def forging(app):
+        async def forged(scope, receive, send):
+            if scope["type"] != "http" or scope["path"] != path:
+                return await app(scope, receive, send)
+            messages = []
+
+            async def keep(message):
+                messages.append(message)
+
+            await app(scope, receive, keep)
+            body = answer(b"".join(message.get("body", b"") for message in messages).decode()).encode()
+            headers = [one for one in messages[0]["headers"] if one[0] != b"content-length"]
+            await send({**messages[0], "headers": [*headers, (b"content-length", b"%d" % len(body))]})
+            return await send({"type": "http.response.body", "body": body})
+
+        return forged
+
+    for url, app in venue.apps.items():
+        venue.apps[url] = forging(app)
+
+
+async def assert_stalled(instance):
+    await asyncio.sleep(25)
+    assert not instance.task.done()
+    assert instance.auditor.stale_since is not None
+    assert not (instance.path / "evidence").exists()
+
+
+@pytest.mark.parametrize("trades_between", [0, 2], ids=["the last one", "an earlier one"])
+async def test_a_replayed_checkpoint_makes_the_books_stale_and_accuses_nobody(venue, trades_between):
+    instance = await venue.instance()
+    await venue.trade(1)
+    old = (instance.path / "checkpoint").read_text()
+    await venue.trade(trades_between)
+    answer_for_all(venue, "/v1/checkpoint", lambda _: old)
+    await assert_stalled(instance)
+
+
+async def test_false_hashes_from_all_addresses_accuse_nobody(venue):
+    instance = await venue.instance()
+    await instance.stop()
+    await venue.trade(2)
+    venue.enter("tick")
+    false = b64encode(bytes(32)).decode()
+    answer_for_all(venue, "/v1/tape/blocks", lambda text: json.dumps({**json.loads(text), "hashes": [false] * 9}))
+    await assert_stalled(await venue.instance(waits=False))
+
+
+async def test_books_that_a_majority_has_signed_earlier_do_not_count(venue):
+    client = await venue.client(next(iter(venue.nodes)))
+    old = await client.signed("/v1/checkpoint", {"books": "true"}, await client.voters())
+    venue.enter("tick")
+    answer_for_all(venue, "/v1/checkpoint", lambda text: old if "\nbooks " in text else text)
+    instance = await venue.instance(waits=False)
+    await assert_stalled(instance)
+    assert instance.auditor.follower.books is None
+
+
+async def test_a_receipt_for_another_trade_is_not_taken(venue):
+    await venue.trade(2)
+    client = await venue.client(next(iter(venue.nodes)))
+    other = await client.fill_receipt(1)
+    answer_for_all(venue, "/v1/receipts/fill", lambda _: other)
+    with pytest.raises(NoQuorumError, match="it sent a note with another trade_id"):
+        await client.fill_receipt(2)
+
+
+async def test_one_node_that_refuses_the_key_does_not_stop_the_instance(venue):
+    instance = await venue.instance()
+    liar = instance.source
+
+    async def refuse(scope, receive, send):
+        problem = {"type": "urn:raftbook:problem:key_revoked", "status": 401, "code": "key_revoked", "detail": "no"}
+        await JSONResponse(problem, 401, media_type="application/problem+json")(scope, receive, send)
+
+    venue.apps[liar] = refuse
+    await asyncio.sleep(25)
+    await venue.trade(1)
+    await assert_sound(instance, venue)
 
 
 # A majority signs.
@@ -264,3 +351,9 @@ async def test_a_damaged_folder_names_the_file_and_does_not_accuse_the_venue(ven
 async def test_two_instances_cannot_share_a_folder(venue):
     with pytest.raises(StorageError, match="another instance uses"):
         InstanceFolder((await venue.instance()).path)
+
+
+def test_the_folder_of_a_node_is_refused(tmp_path):
+    (tmp_path / "signing.key").touch()
+    with pytest.raises(StorageError, match="is the folder of a node"):
+        InstanceFolder(tmp_path)

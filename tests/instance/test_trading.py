@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from raftbook.errors import OutcomeUnknownError
+from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.notary.notes import Note
 from raftbook.vocabulary.commands import RevokeKey
 from tests.instance.conftest import refusal
@@ -61,6 +61,8 @@ async def test_it_can_do_and_learn_only_what_its_key_can_and_only_for_whoever_ha
     )
     for key in (None, BOB):
         assert await refusal((await venue.client(instance.url, key)).book("ACME")) == (401, "unauthenticated")
+    with pytest.raises(ProblemError, match="takes only the key that it was started with"):
+        await (await venue.client(instance.url, BOB)).book("ACME")
     assert not venue.leader.state.exchange.orders()
 
 

@@ -61,7 +61,7 @@ def test_a_note_may_have_signatures_of_other_algorithms_and_64_kib():
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        ("", "not a signed note"),
+        ("", "it is empty"),
         ("a\n", "not a signed note"),
         ("a\n\n", "not a signed note"),
         (NOTE_OF_SPEC[:-1], "not a signed note"),

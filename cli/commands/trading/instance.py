@@ -2,28 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar, cast
 
 import typer
 
 from cli.common import options
-from cli.common.access import Access, open_client, talk
+from cli.common.access import PANEL, Access, open_client, talk
 from cli.common.notes import read_note
-from cli.display.errors import ExitCode, tell
+from cli.display.errors import ExitCode, sentence_of, tell
 from cli.display.output import print_result
-from raftbook.errors import NoQuorumError, NotHeldError, ProblemError, RaftbookError, VenueFaultError
+from raftbook.errors import NoQuorumError, NotHeldError, ProblemError, RaftbookError, UnreachableError, VenueFaultError
 
 if TYPE_CHECKING:
     from rich.table import Table
+
+    from raftbook.client import RaftbookClient
 
 app = typer.Typer(help="Run your own order book, trade through it, and check the venue.", no_args_is_help=True)
 
 LISTEN: Final = "127.0.0.1:8100"
 _VENUE_FAULT: Final = 70
+
+_AnswerT = TypeVar("_AnswerT")
+_URL: Final = typer.Option(
+    "--url", metavar="URL", help="The address of your instance.", envvar="RAFTBOOK_URL", rich_help_panel=PANEL
+)
+_OfInstance = Annotated[Access, options.group_with(Access, "url", Annotated[str, _URL], f"http://{LISTEN}")]
 
 
 @contextmanager
@@ -35,17 +43,22 @@ def _exit_codes() -> Iterator[None]:
         if isinstance(error, VenueFaultError) or error.code == "history_forked":
             tell(f"{error.code}: {error}")
             raise typer.Exit(_VENUE_FAULT) from error
-        if error.code in (NoQuorumError.code, NotHeldError.code):
-            tell(str(error))
+        if error.code in (NoQuorumError.code, NotHeldError.code, UnreachableError.code):
+            tell(sentence_of(error))
             raise typer.Exit(ExitCode.OUTCOME_UNKNOWN) from error
         if isinstance(error, ProblemError) and error.code == "no_such_endpoint":
             raise RaftbookError(f"this is not an instance; give the --url of yours, such as http://{LISTEN}") from error
         raise
 
 
-def _at_instance(context: typer.Context, access: Access) -> Access:
-    source = context.get_parameter_source("url")
-    return access._replace(url=f"http://{LISTEN}") if source is not None and source.name == "DEFAULT" else access
+def _ask_instance(access: Access, question: Callable[[RaftbookClient], Awaitable[_AnswerT]]) -> _AnswerT:
+    with _exit_codes():
+        try:
+            return talk(access, question)
+        except UnreachableError as error:
+            where = ", ".join(f"{url} ({reason})" for url, reason in error.reasons.items())
+            advice = "start one with `raftbook instance start`, or give the --url of yours"
+            raise RaftbookError(f"no instance answers at {where}; {advice}") from error
 
 
 @app.command()
@@ -90,15 +103,12 @@ def start(
 
 @app.command()
 @options.grouped
-def status(context: typer.Context, *, access: Access, output: options.Output = None) -> None:
+def status(*, access: _OfInstance, output: options.Output = None) -> None:
     """Shows what the voters have confirmed to an instance, and the periods that it has not checked.
 
-    `--url` names the instance, by default at port 8100. The exit code is 3 while its books are stale.
+    The exit code is 3 while its books are stale.
     """
-    with _exit_codes():
-        found = cast(
-            "dict[str, Any]", talk(_at_instance(context, access), lambda client: client.get("/v1/instance")).document
-        )
+    found = cast("dict[str, Any]", _ask_instance(access, lambda client: client.get("/v1/instance")).document)
     print_result(found, output, _status_table)
     if found["status"] != "confirmed":
         raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
@@ -127,20 +137,18 @@ def _status_table(found: dict[str, Any]) -> Table:
 @app.command()
 @options.grouped
 def compare(
-    context: typer.Context,
     file: Annotated[Path, typer.Argument(metavar="FILE", parser=Path, help="The `checkpoint` of another instance.")],
     *,
-    access: Access,
+    access: _OfInstance,
     output: options.Output = None,
 ) -> None:
     """Compares another participant's checkpoint with the history of your instance.
 
-    `--url` names the instance, by default at port 8100. The exit code is 3 if the checkpoint is outside its record. It
-    is 70 if the venue has shown the two of you different histories; the instance then saves both, and stops.
+    The exit code is 3 if the checkpoint is outside its record. It is 70 if the venue has shown the two of you different
+    histories. The instance then saves both, and stops.
     """
     from raftbook.notary.checkpoints import Checkpoint
 
     note = read_note(file, Checkpoint.parse).note.format()
-    with _exit_codes():
-        size = talk(_at_instance(context, access), lambda client: client.compare_checkpoint(note))
+    size = _ask_instance(access, lambda client: client.compare_checkpoint(note))
     print_result({"status": "same", "size": size}, output, lambda _: f"the same history, up to block {size:,}")

@@ -39,7 +39,8 @@ class Authenticator:
             self._bearer = format_key(self._key) if self._key.role is Role.READ else None
         self._node_ids: dict[str, str] = {}
         self.clock = ClusterClock()
-        self._signs_by_cluster_clock = False
+        self._by_cluster_clock: set[str] = set()
+        """The URLs whose requests are signed with the cluster's time. One node's refusal must not spoil the others."""
 
     def heard(self, url: str, headers: Mapping[str, str]) -> bool:
         """Takes the headers of an answer from `url`. Returns True if a different node than before has answered."""
@@ -64,8 +65,8 @@ class Authenticator:
             return True
         if abs(self.clock.now_ns() - time.time_ns()) < _CLOCK_DIFFERENCE_NS:
             return False
-        self._signs_by_cluster_clock = not self._signs_by_cluster_clock
-        return self._signs_by_cluster_clock
+        self._by_cluster_clock ^= {url}
+        return url in self._by_cluster_clock
 
     async def headers(
         self, url: str, method: str, target: str, body: bytes, ask_who: Callable[[str], Awaitable[None]]
@@ -96,7 +97,7 @@ class Authenticator:
             method,
             target,
             body=body,
-            timestamp=self.clock.now_ns() if self._signs_by_cluster_clock else time.time_ns(),
+            timestamp=self.clock.now_ns() if url in self._by_cluster_clock else time.time_ns(),
             nonce=secrets.token_urlsafe(16),
         )
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from raftbook.client.transport.http import HttpExchange
 from raftbook.errors import InvalidNoteError, NoQuorumError, NotEnabledError, ProblemError, RaftbookError
-from raftbook.notary.notes import Note
+from raftbook.notary.notes import Note, lines_by_name
 from raftbook.notary.voters import Voters
 
 LATE_S: Final = 0.1
@@ -23,6 +23,8 @@ _ATTEMPTS: Final = 3
 """For the list of voters. The answers differ while it changes."""
 _PAUSE_S: Final = 0.3
 _NOT_DEFINITE: Final = (408, 421, 429)
+_REPEATED: Final = ("account", "trade_id", "before", "size", "nonce", "hashes_from")
+"""A note repeats these parameters of its request."""
 
 
 class Answers:
@@ -98,7 +100,7 @@ class Collector:
             if note is not None or len(answers.notes) < 2:
                 break
         offered = note or answers.signed_by(lambda text: [Voters.of_text(text)])
-        if trusted is not None and offered is not None and (note is not None or _cannot_follow(trusted, offered)):
+        if trusted is not None and offered is not None and (note or _cannot_follow(trusted, offered, answers)):
             trusted.followed_by(offered)  # It raises unless the list may follow the trusted one.
         if note is not None:
             return note
@@ -137,15 +139,31 @@ class Collector:
                 answer = await self._http.request(
                     url, "GET", path, dict(parameters), timeout_s=timeout_s, busy_timeout_s=timeout_s
                 )
-            answers.notes[url] = Note.parse(str(answer.document))
+            answers.notes[url] = _checked(Note.parse(str(answer.document)), parameters)
         except TimeoutError:
             answers.errors[url] = NoQuorumError(f"no answer within {timeout_s:g} s")
         except RaftbookError as error:
             answers.errors[url] = error
 
 
-def _cannot_follow(trusted: Voters, note: Note) -> bool:
-    """Whether waiting cannot help: the list is of another cluster, or lacks most of the trusted keys."""
+def _checked(note: Note, parameters: Mapping[str, str]) -> Note:
+    """Raises InvalidNoteError if the note answers another request. A node could have kept it for this purpose."""
+    said = {"size": note.text.partition("\n")[2].partition("\n")[0], **lines_by_name(note.text)}
+    for name in _REPEATED:
+        asked = parameters.get(name)
+        is_repeated = asked is not None and (name != "before" or asked.isdecimal())  # A date becomes a number.
+        if is_repeated and said.get(name) != asked:
+            raise InvalidNoteError(f"it sent a note with another {name}")
+    return note
+
+
+def _cannot_follow(trusted: Voters, note: Note, answers: Answers) -> bool:
+    """Whether waiting cannot help: the list is of another cluster, or lacks most of the trusted keys.
+
+    Any node can make up a list. So the matter stays open while another node still shows the trusted one.
+    """
+    if any(other.text == trusted.format() for other in answers.notes.values()):
+        return False
     offered = Voters.of_text(note.text)
     return (
         offered.cluster_id != trusted.cluster_id or len({*offered.verifiers} & {*trusted.verifiers}) < trusted.majority

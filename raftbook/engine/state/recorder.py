@@ -114,7 +114,7 @@ class ChangeRecorder:
         self._out = BytesWriter()
 
     def record(self, order_id: i64, rank: i64, shown: i64, change: i64, total: i64, order_count: i64) -> None:
-        """Add a change that is no trade. A trade has told already of an order that leaves with nothing to show."""
+        """Add a change that is no trade. The tape omits an order that leaves with nothing shown: its trade says so."""
         self.record_trade(order_id, rank, shown, change, total, order_count)
         tape = self._tape
         if tape.is_on:

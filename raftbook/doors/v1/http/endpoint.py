@@ -134,8 +134,8 @@ async def _let_in(request: Request, declared: Endpoint) -> None:
     record = await key_in_headers(desk.keys, request, desk.limits.max_body_bytes)
     if record is None:
         raise unauthenticated(
-            "this node requires an API key: send a read key as `Authorization: Bearer rb_read_…`, or sign the request "
-            "with a trade or admin key (on the command line, set RAFTBOOK_API_KEY or use `--api-key @FILE`)"
+            "this server requires an API key: send a read key as `Authorization: Bearer rb_read_…`, or sign the "
+            "request with a trade or admin key (on the command line, set RAFTBOOK_API_KEY or use `--api-key @FILE`)"
         )
     caller.sign_in(record)
     caller.check_role(declared.role)

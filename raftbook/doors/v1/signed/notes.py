@@ -89,4 +89,4 @@ class VoterHandlers(SigningHandlers):
         own = self._service.signer.verifier
         if own.name in voters.names and own not in voters.verifiers:
             return True
-        return any(peer in voters.keyless for peer in self._service.status().connected_peers)
+        return any(name in self._service.status().connected_peers for name in voters.keyless)

@@ -10,35 +10,61 @@ from starlette.responses import Response
 
 from raftbook.doors.v1.http import answers
 from raftbook.doors.v1.http.endpoint import Answer, read_endpoint
-from raftbook.doors.v1.reading.query import Query, integer_parameter
+from raftbook.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
 from raftbook.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
-from raftbook.notary.checkpoints import checkpoint_text
-from raftbook.tape.blocks import split_hashes
+from raftbook.notary.checkpoints import checkpoint_text, digest_text
+from raftbook.server.formats.problems import malformed
+from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
+from raftbook.tape.records import encode_books
 
 HASHES_PER_PAGE: Final = 4_096
 
-_SIZE: Final = integer_parameter("size", "The number of blocks: one of the last 600 sizes. Default: the newest.")
+_OF_CHECKPOINT: Final = (
+    integer_parameter("size", f"The number of blocks: one of the last {TREES_KEPT} sizes. Default: the newest."),
+    Parameter(
+        "nonce",
+        {"type": "string", "pattern": "^[0-9a-f]{1,64}$", "examples": ["5f0c9a"]},
+        "Random hex digits. The note repeats them and the `consistency`, which proves that it is new. Not with `size`.",
+    ),
+    integer_parameter("hashes_from", "Also sign the SHA-256 of the hashes from this block on."),
+    flag_parameter("books", "Also sign the log index, and the SHA-256 of the books there."),
+)
 _FROM: Final = integer_parameter("from", "The first block to return. Blocks count from 0.", default=0)
 
 
+def _hashes(blocks: Blocks, first: int, end: int) -> bytes:
+    if first < blocks.first_hash:
+        raise NotHeldError(f"this node has the hashes from block {blocks.first_hash} on; ask from there")
+    return blocks.hashes(first, max(first, end))
+
+
 class TapeHandlers(SigningHandlers):
-    @signed_endpoint("/v1/checkpoint", query=(_SIZE,), problems={404: (NotHeldError.code,)})
+    @signed_endpoint("/v1/checkpoint", query=_OF_CHECKPOINT, problems={404: (NotHeldError.code,)})
     async def checkpoint(self, _: Request, query: Query) -> Response:
         """A checkpoint of the tape, signed by this node: the number of sealed blocks, and the root of their tree.
 
         A linearizable read seals the open block, once its second has passed.
         """
+        if "nonce" in query and "size" in query:
+            malformed("nonce", "cannot be combined with size; leave one of them out")
         voters = await self.settle(query)
-        blocks = self._reads.state.blocks
+        state, blocks = self._reads.state, self._reads.state.blocks
         newest = blocks.tree.size
         size = newest if query["size"] is None else query["size"]
         tree = blocks.tree_at(size)
         if tree is None and size > newest:
             raise NotReadyError(f"this node has sealed {newest} blocks, not yet {size}; ask again later")
         if tree is None:
-            raise NotHeldError(f"this node has sealed {newest} blocks, and signs only the last 600 sizes")
-        return self.sign(checkpoint_text(voters.cluster_id, size, tree.root))
+            raise NotHeldError(f"this node has sealed {newest} blocks, and signs only the last {TREES_KEPT} sizes")
+        extensions: dict[str, object] = {}
+        if "nonce" in query:
+            extensions |= {"nonce": query["nonce"], "consistency": query["consistency"]}
+        if (first := query["hashes_from"]) is not None:
+            extensions |= {"hashes_from": first, "hashes": digest_text(_hashes(blocks, first, size))}
+        if query["books"] in TRUE:
+            extensions |= {"log_index": state.index, "books": digest_text(blocks.place + encode_books(state.exchange))}
+        return self.sign(checkpoint_text(voters.cluster_id, size, tree.root, **extensions))
 
     @read_endpoint(
         "/v1/tape/blocks",
@@ -54,7 +80,6 @@ class TapeHandlers(SigningHandlers):
         """
         await self.settle(query)
         state, first = self._reads.state, query["from"]
-        if first < state.blocks.first_hash:
-            raise NotHeldError(f"this node has the hashes from block {state.blocks.first_hash} on; ask from there")
-        hashes = [b64encode(one).decode() for one in split_hashes(state.blocks.hashes(first, first + HASHES_PER_PAGE))]
+        page = _hashes(state.blocks, first, first + HASHES_PER_PAGE)
+        hashes = [b64encode(one).decode() for one in split_hashes(page)]
         return Answer({"first": first, "size": state.blocks.tree.size, "hashes": hashes}, state.index)
