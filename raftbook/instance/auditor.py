@@ -143,7 +143,7 @@ class Auditor:
             try:
                 if self.problem is not None or began - self._voters_read_at > VOTERS_S:
                     await self.read_voters()
-                    self._least_size = (await self._newest(nonce=secrets.token_hex(16))).size
+                    self._least_size = (await self._proven_newest("local")).size
                 await self._check_suspect()
                 await self._confirm(insists=False)
             except (VenueFaultError, StorageError, UnreadableTapeError):
@@ -182,10 +182,10 @@ class Auditor:
         self.voters.check_cluster(checkpoint.cluster_id, "the venue's checkpoint")
         return checkpoint
 
-    async def _proven_newest(self) -> Checkpoint:
-        """A checkpoint whose signatures prove that the venue has no more blocks."""
-        checkpoint = await self._newest(nonce=secrets.token_hex(16), consistency=_LINEARIZABLE)
-        if checkpoint.extensions.get("consistency") != _LINEARIZABLE:
+    async def _proven_newest(self, consistency: str = _LINEARIZABLE) -> Checkpoint:
+        """A checkpoint whose signatures prove that the voters had no more blocks when they were asked."""
+        checkpoint = await self._newest(nonce=secrets.token_hex(16), consistency=consistency)
+        if checkpoint.extensions.get("read") != consistency:
             raise NoQuorumError("the voters got another request than the instance has sent")
         return checkpoint
 

@@ -8,7 +8,7 @@ The lines are the cluster's id, the number of blocks, and the root of their tree
 lines. With them, no node can speak for another, or replay what a majority once signed:
 
     nonce 5f0c…               the caller's random text, so the note is new
-    consistency linearizable  with a nonce: how the voter has read
+    read linearizable         with a nonce: the consistency, or `old` if the caller has chosen the size
     hashes_from 1200          a block, and
     hashes qW3x…              the SHA-256 of the hashes from that block on
     log_index 5831            a log index, and

@@ -14,7 +14,6 @@ from raftbook.doors.v1.reading.query import TRUE, Parameter, Query, flag_paramet
 from raftbook.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
 from raftbook.notary.checkpoints import checkpoint_text, digest_text
-from raftbook.server.formats.problems import malformed
 from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
 from raftbook.tape.records import encode_books
 
@@ -25,7 +24,7 @@ _OF_CHECKPOINT: Final = (
     Parameter(
         "nonce",
         {"type": "string", "pattern": "^[0-9a-f]{1,64}$", "examples": ["5f0c9a"]},
-        "Random hex digits. The note repeats them and the `consistency`, which proves that it is new. Not with `size`.",
+        "Random hex digits. The note repeats them, which proves that it is new, and says how the node has read.",
     ),
     integer_parameter("hashes_from", "Also sign the SHA-256 of the hashes from this block on."),
     flag_parameter("books", "Also sign the log index, and the SHA-256 of the books there."),
@@ -46,8 +45,6 @@ class TapeHandlers(SigningHandlers):
 
         A linearizable read seals the open block, once its second has passed.
         """
-        if "nonce" in query and "size" in query:
-            malformed("nonce", "cannot be combined with size; leave one of them out")
         voters = await self.settle(query)
         state, blocks = self._reads.state, self._reads.state.blocks
         newest = blocks.tree.size
@@ -59,7 +56,7 @@ class TapeHandlers(SigningHandlers):
             raise NotHeldError(f"this node has sealed {newest} blocks, and signs only the last {TREES_KEPT} sizes")
         extensions: dict[str, object] = {}
         if "nonce" in query:
-            extensions |= {"nonce": query["nonce"], "consistency": query["consistency"]}
+            extensions |= {"nonce": query["nonce"], "read": "old" if "size" in query else query["consistency"]}
         if (first := query["hashes_from"]) is not None:
             extensions |= {"hashes_from": first, "hashes": digest_text(_hashes(blocks, first, size))}
         if query["books"] in TRUE:
