@@ -68,6 +68,8 @@ def write_item(out: BytesWriter, value: object) -> None:
     elif isinstance(value, int):
         if value >> 62 == 0:
             write_head(out, UNSIGNED, value)
+        elif value >> 62 == -1:
+            write_head(out, NEGATIVE, -1 - value)
         else:
             out.write(cbor2.dumps(value, canonical=True))
     elif isinstance(value, tuple):

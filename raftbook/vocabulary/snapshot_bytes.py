@@ -5,8 +5,6 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import Final
 
-import cbor2
-
 from raftbook.errors import SnapshotError
 from raftbook.vocabulary.cbor import encode_item, load, load_in_pieces
 
@@ -21,7 +19,7 @@ def encode_snapshot(data: object) -> bytes:
 
     Canonical: equal data gives equal bytes (a list and a tuple of the same values are equal here).
     """
-    return _wrap_snapshot(cbor2.dumps(data, canonical=True))
+    return _wrap_snapshot(encode_item(data))
 
 
 def _wrap_snapshot(payload: bytes) -> bytes:
