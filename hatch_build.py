@@ -108,6 +108,15 @@ COMPILED: Final = (
     "raftbook/replication/storage/log_records.py",
     "raftbook/replication/storage/log_segments.py",
     "raftbook/replication/storage/write_ahead_log.py",
+    # What a node does once for each entry. It counts when orders come one at a time.
+    "raftbook/feed/feed.py",
+    "raftbook/node/event_log.py",
+    "raftbook/node/feed_keeper.py",
+    "raftbook/node/log_writer.py",
+    "raftbook/node/measurements.py",
+    "raftbook/node/pulse.py",
+    "raftbook/replication/guard.py",
+    "raftbook/replication/network/transport.py",
 )
 """Folders, whose modules are all compiled, and files. They become one library, in which calls are those of C."""
 
@@ -121,6 +130,9 @@ INTERPRETED: Final = (
 )
 """The modules among them that stay Python. Most are declarations: their types are read at run time, and mypyc drops the
 options of msgspec's structs. `turns` lets other threads run, which only Python code does."""
+
+HOT: Final = ("event_bytes", "event_writer", "order", "recorder", "request")
+"""The modules in which the state machine spends most of its time. Only they are compiled with -O2."""
 
 SWITCH: Final = "RAFTBOOK_COMPILED"
 
@@ -168,6 +180,9 @@ def build(root: Path, folder: Path) -> list[Path]:
             def compile_file(file: str, options: dict[str, Any]) -> list[str]:
                 is_run_time = Path(file).parent == header.parent and not Path(file).name.startswith("__native")
                 before = [] if is_run_time else ["-include", str(header)]
+                if file.endswith(tuple(f"___{name}.c" for name in HOT)):
+                    # Without the header: gcc crashes if that was compiled at another level.
+                    before, options = [], {**options, "extra_postargs": [*options["extra_postargs"], "-O2"]}
                 objects: list[str] = compile_files([file], extra_preargs=before, **options)
                 return objects
 
@@ -181,7 +196,7 @@ def build(root: Path, folder: Path) -> list[Path]:
     os.chdir(root)
     os.environ["CC"] = find_compiler() or "cc"
     with TemporaryDirectory() as temporary:
-        # Level 2 takes half as long again to compile, and a cluster is no faster with it.
+        # Level 2 for all takes half as long again to compile, and a cluster is no faster with it.
         options: dict[str, Any] = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
         extensions = mypycify([*TYPES, *sources(root)], target_dir=temporary, **options)
         for extension in extensions:

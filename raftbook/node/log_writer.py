@@ -68,8 +68,8 @@ class WorkerThread:
         self._work, self._told = _Calls(), _Calls()
         asyncio.get_running_loop().add_reader(self._told.reading, self._hear)
         # A daemon: a process that ends without `stop` has nothing more to promise.
-        self._thread = threading.Thread(target=self._serve, args=(on_failure,), name="log-writer", daemon=True)
-        self._thread.start()
+        self._writing_thread = threading.Thread(target=self._serve, args=(on_failure,), name="log-writer", daemon=True)
+        self._writing_thread.start()
 
     def put(self, work: Callable[[], None]) -> None:
         self._work.put(work)
@@ -79,7 +79,7 @@ class WorkerThread:
 
     def stop(self) -> None:
         self._work.put(sys.exit)
-        self._thread.join()
+        self._writing_thread.join()
         asyncio.get_running_loop().remove_reader(self._told.reading)
         self._work.close()
         self._told.close()

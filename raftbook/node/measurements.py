@@ -14,8 +14,11 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 
 from raftbook.node.status import NodeStatus
 
-SYNC_SECONDS: Final = (0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
-ANSWER_SECONDS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+_Floats = tuple[float, ...]
+"""mypyc compiles a constant tuple of floats wrongly, unless it has this type."""
+
+SYNC_SECONDS: Final[_Floats] = (1e-4, 2.5e-4, 5e-4, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
+ANSWER_SECONDS: Final[_Floats] = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 SUBMISSIONS: Final = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048)
 
 
@@ -35,7 +38,7 @@ class Histogram:
         self.total += value * times
 
     def family(self, name: str, documentation: str) -> HistogramMetricFamily:
-        bounds = [*(str(float(bound)) for bound in self.bounds), "+Inf"]
+        bounds = [str(float(bound)) for bound in self.bounds] + ["+Inf"]
         buckets = list(zip(bounds, accumulate(self.counts), strict=True))
         return HistogramMetricFamily(name, documentation, buckets=buckets, sum_value=self.total)
 

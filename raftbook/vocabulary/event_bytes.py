@@ -62,8 +62,8 @@ def write_integer(out: BytesWriter, value: i64) -> None:
         else:
             out.append(number)
     elif value < 0x100:
-        out.append(0xCC)
-        out.append(number)
+        number += 0xCC00 - 0x1_0000
+        write_i16_be(out, number)
     elif value < 0x1_0000:
         if value >= 0x8000:
             number -= 0x1_0000

@@ -55,6 +55,7 @@ async def test_only_one_mark_waits_for_a_thread_that_hangs():
     assert leader._writer._calls == [leader._folder.wal.mark]
 
 
+@pytest.mark.interpreted
 @pytest.mark.parametrize("work", ["zeros", "compaction"])
 @pytest.mark.parametrize("took_s", [0.0, 30.0])
 async def test_the_loop_leaves_a_disk_alone_that_has_hung_in_other_work(work, took_s, monkeypatch):

@@ -85,7 +85,7 @@ class InlineWorker:
     """Writes the log on the loop, unless it is held."""
 
     def __init__(self, later: Callable[[Callable[[], None]], object]) -> None:
-        self.tell = later
+        self._later = later
         self.held: list[Callable[[], None]] | None = None
 
     def start(self, _on_failure) -> None:
@@ -96,6 +96,9 @@ class InlineWorker:
             work()
         else:
             self.held.append(work)
+
+    def tell(self, call: Callable[[], None]) -> None:
+        self._later(call)
 
     def stop(self) -> None:
         pass

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from librt.strings import BytesWriter, write_i64_le
+from librt.strings import BytesWriter, write_i16_be, write_i64_le
 
 from raftbook.vocabulary.codes import BUY, NONE, SELL, TAPE_ADDED, TAPE_EVENT, TAPE_LOWERED, TAPE_SEQUENCE, TAPE_TRADED
 from raftbook.vocabulary.event_bytes import FALSE, SHORT_ARRAY, TRUE, array_head, write_integer
@@ -29,11 +29,11 @@ class TapeWriter:
         self._out = BytesWriter()
         self._count: i64 = 0
 
-    def _begin(self, field_count: int, kind: int) -> BytesWriter:
+    def _begin(self, field_count: i64, kind: i64) -> BytesWriter:
         out = self._out
         self._count += 1
-        out.append(SHORT_ARRAY | field_count)
-        out.append(kind)
+        head: int = ((SHORT_ARRAY | field_count) << 8 | kind) - 0x1_0000  # Both bytes at once, as a signed number.
+        write_i16_be(out, head)
         return out
 
     def added(self, book: i64, order_id: i64, rank: i64, shown: i64, total: i64) -> None:
