@@ -31,7 +31,17 @@ from raftbook_bench.kit.measurement import (
     percentiles,
     resting_orders,
 )
-from raftbook_bench.kit.processes import DEADLINE_S, Node, fill, in_process, leader_of, nodes_of, started, three_nodes
+from raftbook_bench.kit.processes import (
+    DEADLINE_S,
+    Node,
+    fill,
+    history_cpu_seconds,
+    in_process,
+    leader_of,
+    nodes_of,
+    started,
+    three_nodes,
+)
 from raftbook_bench.stock_node import run_node
 
 PLACES: Final = ("the leader", "a follower", "all nodes", "observers")
@@ -299,9 +309,21 @@ async def _raftbook(bench: Bench, folder: Path, scenarios: Sequence[Scenario]) -
             if scenario.kind == LARGE_BOOK:
                 orders = islice(resting_orders(), RESTING_ORDERS)
                 await fill(f"http://{nodes[0].address}", (order._replace(symbol=symbol) for order in orders))
-            return await run_load(bench, scenario.load, [(node.address, symbol) for node in entered], nodes)
+            result = await run_load(bench, scenario.load, [(node.address, symbol) for node in entered], nodes)
+            await _until_histories_rest(nodes)
+            return result
 
         yield run
+
+
+async def _until_histories_rest(nodes: Sequence[Node]) -> None:
+    """They have a low priority, and lag under load. The next load, which may be etcd's, must not pay for that."""
+    before, give_up_at = -1.0, time.monotonic() + DEADLINE_S
+    while (used := sum(history_cpu_seconds(node.process_id) for node in nodes)) > before + 0.02:
+        if time.monotonic() > give_up_at:
+            raise BenchmarkFailedError("the histories of the nodes do not catch up after the load")
+        before = used
+        await asyncio.sleep(0.1)
 
 
 @contextlib.asynccontextmanager
