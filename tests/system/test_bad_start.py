@@ -177,11 +177,9 @@ async def test_the_folder_is_in_use_by_a_running_node(make_cluster, tmp_path):
     await cluster.start_and_elect()
     config, _ = write_config(tmp_path)
     data_dir = cluster.data_folder("n1").parent
-    nodes = data_dir / "n1" / "nodes.json"  # The last thing that a start writes is its signing key there.
-    async with asyncio.timeout(DEADLINE_S):
-        while not nodes.exists() or nodes.read_text().endswith("null]]]"):  # noqa: ASYNC110 (no event tells it)
-            await asyncio.sleep(0.01)
+    cluster.pause("n1")  # It keeps its lock, and writes nothing meanwhile.
     sentence = refused_start(data_dir, "--config", str(config), "--id", "n1", "--data-dir", str(data_dir))
+    cluster.resume("n1")
     assert f"is in use by another process ({cluster.process_id('n1')})" in sentence
     assert "stop that process, or give this node another --data-dir" in sentence
     async with Clients(cluster) as clients:
