@@ -11,7 +11,7 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-system test-campaigns test-long lint types docs docs-serve bench simulate remedies chaos fuzz-api \
+.PHONY: demo test test-system test-campaigns test-slow test-long lint types docs docs-serve bench simulate remedies chaos fuzz-api \
 	fix-failover mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
@@ -27,6 +27,10 @@ test-system: .venv/collected
 
 test-campaigns: .venv/collected
 	$(PYTEST) --numprocesses 2 -m campaign
+
+# Both in one run, which is faster: some tests wait, while others compute.
+test-slow: .venv/collected
+	$(PYTEST) --numprocesses 3 -m "system or campaign"
 
 # The random tests try ten times as much, and Hypothesis draws new examples.
 test-long: .venv/collected

@@ -48,6 +48,7 @@ worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
 local_cluster.LISTENING_PORTS = range(10_000, 20_000)[int(worker) % MOST_WORKERS :: MOST_WORKERS]
 
 prepare_histories()
+gc.disable()  # Until the tests are collected.
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -105,6 +106,8 @@ def _needs_sources(item: pytest.Item) -> bool:
 def pytest_collection_finish() -> None:
     """The garbage collector need not look again and again at thousands of tests, which stay until the end."""
     gc.freeze()
+    gc.set_threshold(20_000)
+    gc.enable()
 
 
 @pytest.fixture(autouse=True)

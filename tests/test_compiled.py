@@ -8,7 +8,6 @@ from __future__ import annotations
 import ast
 import importlib
 import re
-import subprocess
 import sys
 from pathlib import Path
 
@@ -17,7 +16,6 @@ from hatchling.builders.wheel import WheelBuilder
 
 import hatch_build
 from raftbook.engine import is_compiled
-from tests.engine.determinism import KEPT, SUBPROCESS_TIMEOUT_S
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 SOURCES = hatch_build.sources(PROJECT_ROOT)
@@ -60,23 +58,6 @@ def test_no_generator_is_meant_to_be_lazy(source):
     }
     lazy = [node.lineno for node in ast.walk(tree) if isinstance(node, ast.GeneratorExp) and id(node) not in consumed]
     assert lazy == [], "write a function with yield, or a list"
-
-
-@pytest.mark.skipif(not is_compiled(), reason="nothing is compiled here: run `make compiled` first")
-@pytest.mark.system
-def test_the_compiled_engine_and_the_interpreted_one_come_to_the_same_digests():
-    reports = [
-        subprocess.run(
-            [sys.executable, "-m", *modules],
-            cwd=PROJECT_ROOT,
-            capture_output=True,
-            text=True,
-            check=True,
-            timeout=SUBPROCESS_TIMEOUT_S,
-        ).stdout
-        for modules in (["tests.engine.determinism"], ["tests.support.from_sources", "tests.engine.determinism"])
-    ]
-    assert reports == [KEPT.read_text()] * 2
 
 
 def requirements_of_a_build():

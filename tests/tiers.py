@@ -24,7 +24,6 @@ BY_PATH: Final = {
     "tests/cli/test_log_commands.py": "system",
     "tests/cli/test_match_real_flow.py": "campaign",
     "tests/cli/test_simulate.py": "campaign",
-    "tests/deploy/test_image.py": "system",
     "tests/documentation/test_site.py": "system",
     "tests/engine/test_real_order_flow.py": "campaign",
     "tests/examples/": "system",

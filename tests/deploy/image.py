@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 INSTALLED = "/opt/raftbook"
@@ -48,12 +48,12 @@ def first_stage() -> Iterator[tuple[str, str]]:
             yield instruction, arguments
 
 
-def build(folder: Path, variables: Mapping[str, str], *, with_dependencies: bool) -> Path:
+def build(folder: Path) -> Path:
     """Carry out the first stage below `folder`; the place where the program is installed then."""
     context, work, installed = folder / "context", folder / "src", folder / INSTALLED[1:]
     copy_context(context)
     work.mkdir()
-    environment = {**os.environ, **variables}
+    environment = dict(os.environ)
     for instruction, arguments in first_stage():
         if instruction == "COPY":
             *sources, target = arguments.split()
@@ -64,16 +64,18 @@ def build(folder: Path, variables: Mapping[str, str], *, with_dependencies: bool
         elif instruction == "ENV":
             environment |= dict(pair.split("=", 1) for pair in shlex.split(arguments))
         elif instruction == "RUN":
-            if with_dependencies or "requirements.lock" not in arguments:
-                command = arguments.replace(INSTALLED, str(installed)).replace(
-                    "python -m venv", f"{sys.executable} -m venv"
-                )
-                subprocess.run(["sh", "-ec", command], cwd=work, env=environment, check=True)
+            command = arguments.replace(INSTALLED, str(installed)).replace(
+                "python -m venv", f"{sys.executable} -m venv"
+            )
+            subprocess.run(["sh", "-ec", command], cwd=work, env=environment, check=True)
         else:
             assert instruction == "WORKDIR", instruction
     return installed
 
 
 if __name__ == "__main__":
-    program = build(Path(sys.argv[1]), {}, with_dependencies=True) / "bin/raftbook"
-    subprocess.run([program, "--version"], check=True)
+    root = build(Path(sys.argv[1]))
+    (packages,) = root.glob("lib/python*/site-packages")
+    assert (packages / "raftbook/cluster_configs/local-3.toml").is_file()
+    assert (packages / "raftbook/doors/v1/web/index.html").is_file()
+    subprocess.run([root / "bin/raftbook", "--version"], check=True)

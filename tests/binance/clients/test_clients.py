@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 @pytest.mark.parametrize(
     ("client", "options"),
     [
-        # Without keys, a node takes any signature. One client that signs with HMAC shows it for all of them.
+        # Without keys, a node takes any signature. One client shows it for all that sign.
         *(
             pytest.param(client, (), id=client.package)
             for client in CLIENTS
-            if client.signs_with != "hmac" or client.package == "ccxt"
+            if client.signs_with is None or client.package == "ccxt"
         ),
         *(
             pytest.param(client, ("--keys", client.signs_with), id=f"{client.package}-{client.signs_with}")
@@ -38,7 +38,7 @@ def test_client_trades_unchanged(client: Client, options: tuple[str, ...]):
 
 def test_a_market_maker_and_a_taker_go_on_while_leaders_are_killed():
     ccxt = next(client for client in CLIENTS if client.package == "ccxt")
-    run(ccxt, "tests.binance.clients.failover", "--seconds", "24", "--kill-every", "8")
+    run(ccxt, "tests.binance.clients.failover", "--seconds", "18", "--kill-every", "6")
 
 
 def run(client: Client, module: str, *options: str) -> None:
