@@ -116,7 +116,6 @@ COMPILED: Final = (
     "raftbook/node/measurements.py",
     "raftbook/node/pulse.py",
     "raftbook/replication/guard.py",
-    "raftbook/replication/network/transport.py",
 )
 """Folders, whose modules are all compiled, and files. They become one library, in which calls are those of C."""
 

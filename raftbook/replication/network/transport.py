@@ -169,7 +169,7 @@ class PeerConnection(asyncio.Protocol):
     def certified_names(self) -> frozenset[str]:
         """The alternative DNS names in the other end's certificate, of a connection with TLS."""
         certificate = self._transport.get_extra_info("peercert") or {}
-        return frozenset([name for kind, name in certificate.get("subjectAltName", ()) if kind == "DNS"])
+        return frozenset(name for kind, name in certificate.get("subjectAltName", ()) if kind == "DNS")
 
     # What the node asks for.
 

@@ -365,7 +365,6 @@ async def test_a_node_of_an_earlier_release_is_kept_out_when_the_feature_level_i
     again.writer.close()
 
 
-@pytest.mark.interpreted
 async def test_a_refusal_for_another_reason_is_not_tried_again_in_older_versions(start_node, monkeypatch) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     versions = []
@@ -380,7 +379,6 @@ async def test_a_refusal_for_another_reason_is_not_tried_again_in_older_versions
     assert set(versions) == {PROTOCOL_VERSION}
 
 
-@pytest.mark.interpreted
 async def test_a_node_of_an_earlier_release_is_dialled_again_in_its_own_version(start_node, monkeypatch) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     refuse = n2.transport.refusal_reason
@@ -676,7 +674,6 @@ async def test_what_was_sent_before_a_stop_arrives(start_node) -> None:
     assert n1.told == [("connected", "n2"), ("disconnected", "n2")]
 
 
-@pytest.mark.interpreted
 async def test_a_connection_that_comes_about_while_its_dialler_gives_up_does_not_hold_up_the_stop() -> None:
     """uvloop closes such a connection and tells nobody."""
     async with await asyncio.get_running_loop().create_server(asyncio.Protocol, HOST, 0) as server:
@@ -844,7 +841,6 @@ async def test_nodes_that_nobody_knows_are_let_in_up_to_a_limit(start_node) -> N
 # The loop of production.
 
 
-@pytest.mark.interpreted
 def test_the_same_holds_on_uvloop() -> None:
     uvloop = pytest.importorskip("uvloop", reason="uvloop is not made for this platform")
 
