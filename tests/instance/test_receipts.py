@@ -10,6 +10,7 @@ from raftbook.errors import InvalidNoteError, NoQuorumError
 from raftbook.notary.notes import Signer
 from raftbook.notary.receipts import check_receipt
 from raftbook.notary.voters import Voters
+from raftbook.server.formats.slices import SMALL_READING
 from tests.instance.conftest import Venue, refusal
 from tests.support.contracts import CONTRACTS, trade
 from tests.support.keyed_venue import ADMIN
@@ -151,3 +152,14 @@ async def test_a_node_signs_recent_sizes_and_has_their_hashes(venue, client):
     assert (page["first"], len(page["hashes"])) == (1, page["size"] - 1)
     assert (await client.get("/v1/checkpoint", {"size": "1"})).document.splitlines()[1] == "1"
     assert await refusal(client.get("/v1/checkpoint", {"size": "99"})) == (503, "not_caught_up")
+
+
+async def test_the_digest_of_large_books_takes_turns_with_other_large_reads(venue, client):
+    venue.enter(*(f"bob sell 1 ACME @ 900 id=s{number}" for number in range(SMALL_READING + 1)))
+    await asyncio.sleep(1)
+    async with venue.apps[client.url].desk.slices.reading("another client", SMALL_READING + 1):
+        large = asyncio.create_task(client.get("/v1/checkpoint", {"books": "true"}))
+        await client.get("/v1/checkpoint")
+        await asyncio.sleep(0.2)
+        assert not large.done()
+    assert "\nbooks " in (await large).document

@@ -8,6 +8,7 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
+from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import answers
 from raftbook.doors.v1.http.endpoint import Answer, read_endpoint
 from raftbook.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
@@ -18,13 +19,15 @@ from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
 from raftbook.tape.records import encode_books
 
 HASHES_PER_PAGE: Final = 4_096
+_HASHES_AN_ORDER: Final = 50
+"""The digest of 50 hashes counts as the work for one order, when large reads take turns."""
 
 _OF_CHECKPOINT: Final = (
     integer_parameter("size", f"The number of blocks: one of the last {TREES_KEPT} sizes. Default: the newest."),
     Parameter(
         "nonce",
         {"type": "string", "pattern": "^[0-9a-f]{1,64}$", "examples": ["5f0c9a"]},
-        "Random hex digits. The note repeats them, which proves that it is new, and says how the node has read.",
+        "Random hex digits. The note repeats them, which proves that it is new. It also names the consistency.",
     ),
     integer_parameter("hashes_from", "Also sign the SHA-256 of the hashes from this block on."),
     flag_parameter("books", "Also sign the log index, and the SHA-256 of the books there."),
@@ -40,12 +43,22 @@ def _hashes(blocks: Blocks, first: int, end: int) -> bytes:
 
 class TapeHandlers(SigningHandlers):
     @signed_endpoint("/v1/checkpoint", query=_OF_CHECKPOINT, problems={404: (NotHeldError.code,)})
-    async def checkpoint(self, _: Request, query: Query) -> Response:
+    async def checkpoint(self, request: Request, query: Query) -> Response:
         """A checkpoint of the tape, signed by this node: the number of sealed blocks, and the root of their tree.
 
-        A linearizable read seals the open block, once its second has passed.
+        A linearizable read seals the open block, once its second has passed. `books` and `hashes_from` may wait for
+        other large reads.
         """
-        voters = await self.settle(query)
+        voters, state = await self.settle(query), self._reads.state
+        work = 0
+        if query["hashes_from"] is not None:
+            work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER
+        if query["books"] in TRUE:
+            work += sum(book.bids.order_count + book.asks.order_count for book in state.exchange.books.values())
+        async with self._desk.reading(caller_of(request.scope), work):
+            return self.sign(self._text(voters.cluster_id, query))
+
+    def _text(self, cluster_id: str, query: Query) -> str:
         state, blocks = self._reads.state, self._reads.state.blocks
         newest = blocks.tree.size
         size = newest if query["size"] is None else query["size"]
@@ -61,7 +74,7 @@ class TapeHandlers(SigningHandlers):
             extensions |= {"hashes_from": first, "hashes": digest_text(_hashes(blocks, first, size))}
         if query["books"] in TRUE:
             extensions |= {"log_index": state.index, "books": digest_text(blocks.place + encode_books(state.exchange))}
-        return self.sign(checkpoint_text(voters.cluster_id, size, tree.root, **extensions))
+        return checkpoint_text(cluster_id, size, tree.root, **extensions)
 
     @read_endpoint(
         "/v1/tape/blocks",
