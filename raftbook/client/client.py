@@ -812,7 +812,7 @@ class RaftbookClient:
         return await self.signed("/v1/receipts/fill", names, await self.voters())
 
     async def balance_receipt(self, account: str | None = None, *, before: TimeLike | None = None) -> str:
-        """Returns the receipt of what an account had before a time. That is a time as in `fills`, by default now."""
+        """Returns the receipt of what an account had before a time. The default is now. Times are as in `fills`."""
         voters = await self.voters()
         names = {**given(account=account), **times(before=await self.log_time() if before is None else before)}
         return await self.signed("/v1/receipts/balance", names, voters)

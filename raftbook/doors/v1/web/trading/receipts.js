@@ -21,7 +21,7 @@ export async function saveReceipt(api, nodes, account, tradeId) {
   }
 }
 
-/** The public key of each voter in the list, by id. It is null if the voter has none. */
+/** Maps the id of each voter to its public key, or to null if it has not entered a key. */
 async function keysOf(list, instead) {
   const keys = new Map();
   for (const [, id, key] of list.matchAll(/^voter ([^+\n]+)(?:\+\w{8}\+(.+))?$/gm)) {
