@@ -91,6 +91,17 @@ async def test_a_node_that_offers_a_list_of_its_own_is_outvoted(cluster):
     assert signers_of(await cluster.client().voters()) == ("n2", "n3")
 
 
+async def test_a_made_up_list_decides_nothing_while_one_node_still_shows_the_trusted_one(cluster):
+    trusted = await cluster.client().voters()
+    liar = Signer("n1", b"x" * 32)
+    cluster.instead["n1"][PATH] = PlainTextResponse(
+        liar.sign(Voters(cluster.leader.cluster_id, 99, (liar.verifier,)).format()).format()
+    )
+    cluster.instead["n2"][PATH] = refusing(503, "not_caught_up")
+    with pytest.raises(NoQuorumError):
+        await cluster.client().voters(trusted)
+
+
 async def test_one_node_under_two_urls_is_no_majority(cluster):
     trusted = await cluster.client().voters()
     await cluster.close("n3")

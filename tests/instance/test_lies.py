@@ -106,7 +106,10 @@ async def test_a_false_tape_of_one_node_brings_a_warning_and_new_books(venue, fo
 async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue, trade_id):
     instance = await venue.instance()
     liar = instance.source
-    instance.auditor.follower.suspects.append(Fill(liar, "alice", {"trade_id": trade_id}))
+    follower = instance.auditor.follower
+    told = {"trade_id": trade_id, "log_index": follower.books.index + 1}
+    assert follower.books.lacks(told)
+    follower.suspects.append(Fill(liar, "alice", told))
     await venue.trade(1)
     assert (await assert_sound(instance, venue))["node_url"] != liar
 
