@@ -72,8 +72,8 @@ class Desk(ABC):
         """Use this around the work on an answer from `size` orders. Large ones take turns."""
         return self.slices.reading(caller.name, size)
 
-    async def encoded(self, caller: Caller, document: object, media_type: str) -> bytes:
-        """The answer to a request as bytes. Raises a 401 problem if the key was revoked while the request waited.
+    async def encoded(self, caller: Caller, document: object, media_type: str) -> list[bytes]:
+        """The answer to a request, in pieces. Raises a 401 problem if the key was revoked while the request waited.
 
         A caller always learns what became of its commands.
         """

@@ -63,7 +63,7 @@ class NodeDesk(Desk):
         self.reads: Reads = service
         master_file = config.security.hmac_master_file
         self.hmac_master = None if master_file is None else read_master(Path(master_file))
-        self.delivery = Delivery(lambda: service.feed)
+        self.delivery = Delivery(lambda: service.feed, self.slices)
         self.stale_notices = StaleNotices(lambda: service.stale_since)
         service.listen_to_feed(self.delivery.changed, self.delivery.has_subscribers)
 
@@ -300,7 +300,7 @@ class NodeVisit(Visit):
         self.unsubscribe(place)
         outlet, tell_stale = self.client.outlet, self.client.tell_stale
         self._desk.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))
-        self._subscriptions[place] = self._desk.delivery.subscribe(outlet, channel, *options)
+        self._subscriptions[place] = self._desk.delivery.subscribe(self.caller.name, outlet, channel, *options)
 
     def unsubscribe(self, place: Place) -> int | None:
         subscription = self._subscriptions.pop(place, None)

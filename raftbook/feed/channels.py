@@ -1,7 +1,8 @@
 """The channels: the messages that a subscriber gets from its position on, as JSON objects (json_format/market.py).
 
-`head` is the latest position. A position is *held* if the node still has everything that came after it. `names` has the
-fields with which messages name a channel.
+`size` is the number of orders, levels or instruments that a snapshot looks at. `head` is the latest position.
+A position is *held* if the node still has everything that came after it. `names` has the fields with which messages
+name a channel.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from raftbook.feed.accounts import account_event_to_json, concerns_symbol
-from raftbook.feed.feed import Feed
+from raftbook.feed.feed import Feed, FeedEntry
 from raftbook.feed.merging import merged
 from raftbook.feed.symbol_feed import FeedUpdate
 from raftbook.json_format import Json, order_to_json, record_to_json
@@ -25,16 +26,16 @@ from raftbook.json_format.market import (
     TAPE,
     TRADES,
     bare_update_to_json,
-    book_snapshot_to_json,
     book_update_to_json,
     level3_order_to_json,
-    level3_snapshot_to_json,
     level3_update_to_json,
+    level_to_json,
+    snapshot_to_json,
     trade_update_to_json,
     trades_snapshot_to_json,
 )
 from raftbook.tape.blocks import Blocks
-from raftbook.tape.records import encode_books
+from raftbook.tape.records import encode_books, size_of_books
 from raftbook.vocabulary.records import Instrument
 
 Message = Json
@@ -45,7 +46,7 @@ class LongList(NamedTuple):
     """Values of one moment. `to_json` makes elements of the message from them later, a few at a time."""
 
     values: Sequence[Any]
-    to_json: Callable[[Any], Json]
+    to_json: Callable[[Any], object]
 
 
 class Snapshot(NamedTuple):
@@ -55,7 +56,15 @@ class Snapshot(NamedTuple):
     lists: Mapping[str, LongList] = {}
 
 
+class OwnFormat:
+    """A channel whose messages are bytes of another protocol, and get no WebSocket frames."""
+
+    __slots__ = ()
+
+
 TRADES_IN_SNAPSHOT: Final = 100
+MOST_SEARCHED: Final = 10_000
+"""After more events than these, balances and positions are sent without a search for a change."""
 
 
 class MarketChannel(NamedTuple):
@@ -74,18 +83,30 @@ class MarketChannel(NamedTuple):
     def head(self, feed: Feed) -> int:
         return feed.sequence(self.symbol)
 
+    def size(self, feed: Feed) -> int:
+        book = feed.exchange.books[self.symbol]
+        if self.name == TRADES:
+            return min(len(book.trades), TRADES_IN_SNAPSHOT)
+        return (
+            len(book.bids.levels) + len(book.asks.levels)
+            if self.name == BOOK
+            else feed.resting_order_count(self.symbol)
+        )
+
     def snapshot(self, feed: Feed) -> Snapshot:
         if self.name == TRADES:
             trades = feed.latest_trades(self.symbol, TRADES_IN_SNAPSHOT)
             return Snapshot(trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed)))
         book, log_time = feed.exchange.books[self.symbol], feed.log_time(self.symbol)
         assert book.sequence == self.head(feed), "the feed has all that the exchange has applied"
+        instrument, sides = book.instrument, {"bids": book.bids, "asks": book.asks}
         if self.name == BOOK:
-            return Snapshot(book_snapshot_to_json(book, *log_time))
-        to_json = partial(level3_order_to_json, instrument=book.instrument)
-        sides = {"bids": book.bids, "asks": book.asks}
-        lists = {name: LongList(side.shown_orders(), to_json) for name, side in sides.items()}
-        return Snapshot(level3_snapshot_to_json(book, *log_time), lists)
+            to_pair = partial(level_to_json, instrument=instrument)
+            lists = {name: LongList(side.depth(), to_pair) for name, side in sides.items()}
+        else:
+            to_json = partial(level3_order_to_json, instrument=instrument)
+            lists = {name: LongList(side.shown_orders(), to_json) for name, side in sides.items()}
+        return Snapshot(snapshot_to_json(self.name, book, *log_time), lists)
 
     def instrument(self, feed: Feed) -> Instrument:
         return feed.exchange.instruments[self.symbol]
@@ -143,6 +164,9 @@ class AccountOrders(NamedTuple):
     def head(self, feed: Feed) -> int:
         return feed.index
 
+    def size(self, feed: Feed) -> int:
+        return feed.open_order_count(self.account)
+
     def snapshot(self, feed: Feed) -> Snapshot:
         """The open orders, stops that were not triggered yet among them. O(the account's orders)."""
         exchange = feed.exchange
@@ -153,8 +177,9 @@ class AccountOrders(NamedTuple):
     def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
         """One message for each entry after `index` with events of the account; None if `index` is not held."""
         entries = feed.entries_after(index)
-        if entries is None:
-            return None
+        return None if entries is None else self.messages_of(feed, index, entries)
+
+    def messages_of(self, feed: Feed, _index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
         instruments = feed.exchange.instruments
         messages: list[Message] = []
         for entry in entries:
@@ -184,6 +209,10 @@ class AccountBalances(NamedTuple):
     def head(self, feed: Feed) -> int:
         return feed.index
 
+    def size(self, feed: Feed) -> int:
+        account = feed.exchange.registry.accounts.get(self.account)
+        return 0 if account is None else len(account.balances)
+
     def snapshot(self, feed: Feed) -> Snapshot:
         """O(the account's assets)."""
         place: Message = {"type": "snapshot", "sequence": feed.index, "timestamp": feed.exchange.time}
@@ -195,6 +224,8 @@ class AccountBalances(NamedTuple):
         entries = feed.entries_after(index)
         if entries is None:
             return None
+        if feed.events_after(index, MOST_SEARCHED) > MOST_SEARCHED:
+            return [self.snapshot(feed).message]
         instruments = feed.exchange.instruments
         has_changed = any(entry.may_change_balances(self.account, instruments) for entry in entries)
         return [self.snapshot(feed).message] if has_changed else []
@@ -216,6 +247,9 @@ class AccountPositions(NamedTuple):
     def head(self, feed: Feed) -> int:
         return feed.index
 
+    def size(self, feed: Feed) -> int:
+        return len(feed.exchange.books)
+
     def snapshot(self, feed: Feed) -> Snapshot:
         """O(instruments)."""
         place: Message = {"type": "snapshot", "sequence": feed.index, "timestamp": feed.exchange.time}
@@ -227,6 +261,8 @@ class AccountPositions(NamedTuple):
         entries = feed.entries_after(index)
         if entries is None:
             return None
+        if feed.events_after(index, MOST_SEARCHED) > MOST_SEARCHED:
+            return [self.snapshot(feed).message]
         has_changed = any(entry.may_change_positions(self.account, feed.exchange) for entry in entries)
         return [self.snapshot(feed).message] if has_changed else []
 
@@ -252,6 +288,9 @@ class TapeChannel(NamedTuple):
     def _message(self, kind: str, feed: Feed) -> Message:
         return {"channel": TAPE, "type": kind, "sequence": feed.index, "timestamp": feed.exchange.time}
 
+    def size(self, feed: Feed) -> int:
+        return size_of_books(feed.exchange)
+
     def snapshot(self, feed: Feed) -> Snapshot:
         """O(shown orders)."""
         blocks = self.blocks()
@@ -265,10 +304,16 @@ class TapeChannel(NamedTuple):
         It comes without entries too, since its log time may seal a block.
         """
         entries = feed.entries_after(index)
-        if entries is None:
-            return None
+        return None if entries is None else [self._update(feed, index, entries)]
+
+    def messages_of(self, feed: Feed, index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
+        return [
+            self._update(feed, index, entries) | {"sequence": entries[-1].index, "timestamp": entries[-1].timestamp}
+        ]
+
+    def _update(self, feed: Feed, index: int, entries: Sequence[FeedEntry]) -> Message:
         tapes = [{"log_index": one.index, "timestamp": one.timestamp, "tape": one.tape} for one in entries if one.tape]
-        return [{**self._message("update", feed), "first_sequence": index + 1, "entries": tapes}]
+        return {**self._message("update", feed), "first_sequence": index + 1, "entries": tapes}
 
 
 Channel = MarketChannel | AccountOrders | AccountBalances | AccountPositions | TapeChannel

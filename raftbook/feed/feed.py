@@ -173,6 +173,20 @@ class Feed:
         symbol_feed = self._symbols.get(symbol)
         return [] if symbol_feed is None else symbol_feed.updates_after(sequence)
 
+    def open_order_count(self, account: str) -> int:
+        """O(1)."""
+        known = self.exchange.registry.accounts.get(account)
+        return 0 if known is None else len(known.open_orders)
+
+    def events_after(self, index: int, most: int) -> int:
+        """How many events the remembered entries after `index` have. Stops counting beyond `most`."""
+        count = 0
+        for entry in reversed(self._entries):
+            if entry.index <= index or count > most:
+                break
+            count += entry.size
+        return count
+
     def entries_after(self, index: int) -> list[FeedEntry] | None:
         """The entries after `index` that led to anything; None if some of them are forgotten.
 

@@ -124,7 +124,8 @@ class _InstanceVisit(ShardVisit):
         self.tell_staleness(is_subscribing=True)
         venue, after, interval_ms = self._venue, options.after, round(1000 * options.interval_s) or None
         if isinstance(channel, MarketChannel):
-            self._local[place] = self._delivery.subscribe(self.client.outlet, channel, *options._replace(fail=fail))
+            options = options._replace(fail=fail)
+            self._local[place] = self._delivery.subscribe(self.caller.name, self.client.outlet, channel, *options)
         elif isinstance(channel, AccountOrders):
             self.forward(
                 place, VENUE, venue.own_orders(channel.account, symbol=channel.symbol, from_sequence=after), options

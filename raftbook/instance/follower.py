@@ -25,6 +25,7 @@ from raftbook.instance.books import Books, Snapshot, Update, Witness, read_messa
 from raftbook.json_format.market import ORDERS, TAPE
 from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.voters import Voters
+from raftbook.server.formats.slices import Slices
 
 _log = get_logger()
 
@@ -58,7 +59,7 @@ class Follower:
     def __init__(self, client: RaftbookClient, voters: Callable[[], Voters]) -> None:
         self.books: Books | None = None
         self.feed = Feed(Exchange(), 0, events_kept=EVENTS_KEPT)
-        self.delivery = Delivery(lambda: self.feed)
+        self.delivery = Delivery(lambda: self.feed, Slices())
         self.url: str | None = None
         self.lost: tuple[float, int] | None = None
         self.problem: str | None = None

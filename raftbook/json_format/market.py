@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from raftbook.json_format.numbers import decimal_text, price_text
-from raftbook.json_format.views import Json, indication_to_json, instrument_to_json, levels_to_json
+from raftbook.json_format.views import Json, indication_to_json, instrument_to_json
 from raftbook.market_data import MarketUpdate
 from raftbook.market_data.candles import Candle
 from raftbook.vocabulary.events import Trade
@@ -34,21 +34,11 @@ POSITIONS: Final = "positions"
 _BUY: Final = Side.BUY
 
 
-def book_snapshot_to_json(book: OrderBook, log_index: int, timestamp: int) -> Json:
-    """Level 2: every price level with its displayed quantity, best first. O(levels).
+def snapshot_to_json(channel: str, book: OrderBook, log_index: int, timestamp: int) -> Json:
+    """The snapshot of a book with empty `bids` and `asks`. The caller adds the levels or the orders, best first.
 
     `log_index` and `timestamp` are those of the book's last event.
     """
-    bids, asks = (levels_to_json(side.depth(), book.instrument) for side in (book.bids, book.asks))
-    return _snapshot_to_json(BOOK, book, log_index, timestamp) | {"bids": bids, "asks": asks}
-
-
-def level3_snapshot_to_json(book: OrderBook, log_index: int, timestamp: int) -> Json:
-    """Level 3 with empty `bids` and `asks`. The caller adds the orders, with `level3_order_to_json`."""
-    return _snapshot_to_json(LEVEL3, book, log_index, timestamp)
-
-
-def _snapshot_to_json(channel: str, book: OrderBook, log_index: int, timestamp: int) -> Json:
     json: Json = {
         "channel": channel,
         "type": "snapshot",
@@ -67,6 +57,11 @@ def _snapshot_to_json(channel: str, book: OrderBook, log_index: int, timestamp: 
     if book.status is TradingStatus.AUCTION:
         json["indication"] = indication_to_json(book.indication, book.instrument)
     return json
+
+
+def level_to_json(level: tuple[int, int], instrument: Instrument) -> list[str]:
+    """A level, from its price and displayed quantity."""
+    return [price_text(level[0], instrument), decimal_text(level[1], instrument.quantity_decimals)]
 
 
 def level3_order_to_json(order: tuple[int, int, int], instrument: Instrument) -> Json:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator
+from collections.abc import Coroutine, Iterator, Sequence
 from itertools import count
 from typing import Final
 from urllib.parse import unquote, urlencode
@@ -59,6 +59,7 @@ class _Link(HttpExchange):
         self.clock = _Clock(service)
         self._service = service
         self._app = NodeApp(service)
+        self._app.desk.slices.may_fork = False  # The process is the caller's, and nobody else waits for the loop.
 
     async def _request(
         self,
@@ -169,6 +170,9 @@ class _Connection(StreamConnection):
     def write_frames(self, frames: bytes) -> None:
         for payload in _payloads(frames) if self.is_open else ():
             self._messages.put_nowait(payload)
+
+    def write_pieces(self, pieces: Sequence[bytes], /) -> None:
+        self.write_frames(b"".join(pieces))
 
     def hold(self, work: Coroutine[None, None, None]) -> None:
         self._tasks.append(asyncio.create_task(work))

@@ -7,7 +7,7 @@ import gc
 import os
 import signal
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, NoReturn
 
 from raftbook.errors import NotReadyError, StateDivergedError, StorageError
@@ -22,6 +22,8 @@ _STANDARD_ERROR: Final = 2
 KEPT_DESCRIPTOR: Final = 3
 _NICENESS: Final = 10
 _END_INTERVAL_S: Final = 0.01
+_LENGTH_BYTES: Final = 4
+_READ_BYTES: Final = 1 << 16
 
 
 def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
@@ -80,20 +82,34 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
 
 
 async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -> bytes:
-    """What `compute` makes of the state as it is now, on the running loop. At most a few thousand bytes.
+    """What `compute` makes of the state as it is now, on the running loop.
 
     Raises:
         NotReadyError: it took longer than `timeout_s`, or the child failed.
         StorageError: as in `fork_child`.
     """
+    try:
+        async with asyncio.timeout(timeout_s):
+            return (await written_by_child(one() for one in (compute,)))[0]
+    except TimeoutError:
+        raise NotReadyError(
+            f"not finished after {timeout_s:g} s; the state is large, or the machine is overloaded"
+        ) from None
+
+
+async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
+    """All of `pieces`. A child iterates over them, so they are made from the state as it is now.
+
+    Raises NotReadyError if the child fails, and StorageError as `fork_child` does.
+    """
     reading, writing = os.pipe()
     try:
         try:
-            process_id = fork_child(lambda: os.write(KEPT_DESCRIPTOR, compute()), keep=writing)
+            process_id = fork_child(lambda: _write(pieces), keep=writing)
         finally:
             os.close(writing)
         try:
-            return await _read(reading, timeout_s)
+            return await _read(reading)
         finally:
             # Of no use any more; until its end is taken note of, its id is nobody else's.
             os.kill(process_id, signal.SIGKILL)
@@ -102,26 +118,37 @@ async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -
         os.close(reading)
 
 
+def _write(pieces: Iterable[bytes]) -> None:
+    """Each piece comes after its length plus 1. A 0 says that all have come."""
+    with open(KEPT_DESCRIPTOR, "wb", closefd=False) as pipe:
+        pipe.writelines((len(piece) + 1).to_bytes(_LENGTH_BYTES) + piece for piece in pieces)
+        pipe.write(bytes(_LENGTH_BYTES))
+
+
 def _reap(process_id: int) -> None:
     """Take note of a child's end, now or later. It uses a timer, since a task can be cancelled."""
     if os.waitpid(process_id, os.WNOHANG)[0] == 0:
         asyncio.get_running_loop().call_later(_END_INTERVAL_S, _reap, process_id)
 
 
-async def _read(descriptor: int, timeout_s: float) -> bytes:
-    loop = asyncio.get_running_loop()
-    readable = asyncio.Event()
-    loop.add_reader(descriptor, readable.set)
-    try:
-        async with asyncio.timeout(timeout_s):
+async def _read(descriptor: int) -> list[bytes]:
+    """Reads until the child has ended, a little in each turn of the loop."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    pieces: list[bytes] = []
+    rest = bytearray()
+    while True:
+        loop.add_reader(descriptor, readable.set)
+        try:
             await readable.wait()
-    except TimeoutError:
-        raise NotReadyError(
-            f"not finished after {timeout_s:g} s; the state is large, or the machine is overloaded"
-        ) from None
-    finally:
-        loop.remove_reader(descriptor)
-    data = os.read(descriptor, 65_536)
-    if not data:
+        finally:
+            loop.remove_reader(descriptor)
+        readable.clear()
+        if not (data := os.read(descriptor, _READ_BYTES)):
+            break
+        rest += data
+        while _LENGTH_BYTES <= (end := _LENGTH_BYTES + int.from_bytes(rest[:_LENGTH_BYTES]) - 1) <= len(rest):
+            pieces.append(bytes(rest[_LENGTH_BYTES:end]))
+            del rest[:end]
+    if rest != bytes(_LENGTH_BYTES):
         raise NotReadyError("the process that computes it failed; the node's log has the reason")
-    return data
+    return pieces

@@ -33,6 +33,9 @@ class Sink(Protocol):
     @property
     def buffered_bytes(self) -> int: ...
     def write_frames(self, frames: bytes) -> None: ...
+    def write_pieces(self, pieces: Sequence[bytes], /) -> None:
+        """Writes one long frame. It is sent piece by piece, and later frames wait behind it."""
+
     def end(self, code: int, reason: str) -> None: ...
 
 

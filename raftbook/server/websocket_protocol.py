@@ -21,7 +21,7 @@ What a client can do with frames that the door never sees is bounded here:
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Sequence
 from http import HTTPStatus
 from typing import Final
@@ -64,6 +64,7 @@ LEAVING_CLOSE_TIMEOUT_S: Final = 1.0
 
 SLICE_BYTES: Final = 8 << 10
 """The smallest frames are of six bytes, and cost the loop some 15 ms by then."""
+BACKLOG_SLICE_BYTES: Final = 1 << 18
 MAX_CONTROL_FRAMES_PER_S: Final = 200
 TINY_FRAGMENT_BYTES: Final = 16
 MAX_TINY_FRAGMENTS_PER_S: Final = 5_000
@@ -94,6 +95,10 @@ class NodeWebSocketProtocol(ClientConnection):
         self._counts: Counter[str] = Counter()
         """Frames in this second, by their kind."""
         self._counted_since = 0.0
+        self._backlog: deque[bytes] = deque()
+        """The rest of a long frame, and what was written after it. SEND_EOF stands for the end of the connection."""
+        self._backlog_bytes = 0
+        self._is_sending = False
 
     # The handshake.
 
@@ -124,6 +129,8 @@ class NodeWebSocketProtocol(ClientConnection):
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
+        self._backlog.clear()
+        self._backlog_bytes = 0
         self._end_conversation()
         # The library and its parser refer to each other, and a node's garbage collector would not find them.
         vars(self._library).clear()
@@ -160,6 +167,7 @@ class NodeWebSocketProtocol(ClientConnection):
 
     def resume_writing(self) -> None:
         super().resume_writing()
+        self._send_soon()
         self.loop.call_soon(self._read_on)
 
     def _pause(self) -> None:
@@ -285,10 +293,41 @@ class NodeWebSocketProtocol(ClientConnection):
         """What the library answers. After its last word the server closes the connection (RFC 6455, section 7.1.1)."""
         answers = self._library.data_to_send()
         if answers and not self.transport.is_closing():
-            self.transport.write(b"".join(answers))
+            self._write(b"".join(answers))
             if SEND_EOF in answers:
                 self._end_conversation()
+                if self._backlog:
+                    self._backlog.append(SEND_EOF)
+                else:
+                    self.transport.close()
+
+    def _write(self, data: bytes) -> None:
+        if not self._backlog:
+            self.transport.write(data)
+        elif data:
+            self._backlog.append(data)
+            self._backlog_bytes += len(data)
+
+    def _send_soon(self) -> None:
+        if self._backlog and not self._is_sending and self.writable.is_set():
+            self._is_sending = True
+            self.loop.call_soon(self._send_backlog)
+
+    def _send_backlog(self) -> None:
+        """Gives the transport a slice of the backlog. With TLS, it encrypts all that it gets at once."""
+        self._is_sending = False
+        until_bytes = self._backlog_bytes - BACKLOG_SLICE_BYTES
+        while self._backlog and self._backlog_bytes > until_bytes and not self.transport.is_closing():
+            data = self._backlog.popleft()
+            self._backlog_bytes -= len(data)
+            if data == SEND_EOF:
                 self.transport.close()
+            else:
+                self.transport.write(data)
+        if not self._backlog:
+            self._read_on()
+        elif not self.transport.is_closing():
+            self._send_soon()
 
     # What the door uses.
 
@@ -298,7 +337,7 @@ class NodeWebSocketProtocol(ClientConnection):
 
     @property
     def is_listening(self) -> bool:
-        return self._holding is None and self.writable.is_set() and self.is_open
+        return self._holding is None and self.writable.is_set() and not self._backlog and self.is_open
 
     @property
     def is_busy(self) -> bool:
@@ -307,7 +346,17 @@ class NodeWebSocketProtocol(ClientConnection):
     def write_frames(self, frames: bytes) -> None:
         """Whole frames, one or many. A connection that is closing or closed takes none."""
         if self.is_open:
-            self.transport.write(frames)
+            self._write(frames)
+
+    def write_pieces(self, pieces: Sequence[bytes], /) -> None:
+        if self.is_open:
+            self._backlog.extend(filter(None, pieces))
+            self._backlog_bytes += sum(map(len, pieces))
+            self._send_soon()
+
+    @property
+    def buffered_bytes(self) -> int:
+        return super().buffered_bytes + self._backlog_bytes
 
     def hold(self, work: Coroutine[None, None, None]) -> None:
         assert self._holding is None, "no message is taken meanwhile"

@@ -123,6 +123,14 @@ def encode_books(exchange: Exchange) -> bytes:
     return encode_plain(PublicBooks(exchange.journal.last_trade_id, [*map(_public_book, exchange.books.values())]))
 
 
+def size_of_books(exchange: Exchange) -> int:
+    """How many books, orders and trades `encode_books` looks at. O(instruments)."""
+    return sum(
+        1 + book.bids.order_count + book.asks.order_count + min(len(book.trades), TRADES_IN_BOOK)
+        for book in exchange.books.values()
+    )
+
+
 def _public_book(book: OrderBook) -> PublicBook:
     trades = map(decode_trade, book.trades[-TRADES_IN_BOOK:])
     return PublicBook(

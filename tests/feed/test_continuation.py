@@ -12,6 +12,7 @@ from random import Random
 
 import pytest
 
+from raftbook.desk.feeds import delivery
 from raftbook.desk.feeds.delivery import Block, Group
 from raftbook.engine import Entry, Exchange, Run, Trade
 from raftbook.feed import AccountOrders, Feed, MarketChannel
@@ -27,6 +28,11 @@ LIVES = 6
 COMMANDS = 250
 ALL_EVENTS = 1_000_000
 FEW_EVENTS = 40
+
+
+@pytest.fixture(autouse=True)
+def _short_steps(monkeypatch):
+    monkeypatch.setattr(delivery, "STEP_EVENTS", 10)
 
 
 class Node:
@@ -52,15 +58,6 @@ class Node:
         return self.groups.setdefault(key, Group(channel, encoding, interval_s))
 
 
-def whole(writing) -> Block:
-    """What is written, however many pieces it takes."""
-    while True:
-        try:
-            next(writing)
-        except StopIteration as done:
-            return done.value
-
-
 class Subscriber:
     """Takes what a node has for it whenever it is told to `listen`."""
 
@@ -78,8 +75,8 @@ class Subscriber:
         head = self.channel.head(node.feed)
         if self._position is not None and self._position >= head:
             return self._position == head
-        block = None if self._position is None else group.block_after(node.feed, self._position)
-        block = block or whole(group.snapshot(node.feed))
+        step = None if self._position is None else group.step_after(node.feed, self._position)
+        block, reached = step or (Block(b"".join(group.framed([*group.snapshot(node.feed)])), 1), head)
         messages = list(messages_in(block.frames))
         assert len(messages) == block.message_count
         heard = len(messages)
@@ -88,10 +85,11 @@ class Subscriber:
         for message in messages[:heard]:
             self.follower.take(message)
         if heard == len(messages):
-            self._position = head
-        elif heard:
+            self._position = reached
+            return reached == head or self.listen(node, numbers)
+        if heard:
             self._position = self.follower.sequence
-        return heard == len(messages)
+        return False
 
     @property
     def has_begun(self) -> bool:

@@ -50,7 +50,7 @@ class TestWriting:
             (Items(range(length), element), expected),
             ({"a": 1, "items": Items(range(length), element), "b": None}, {"a": 1, "items": expected, "b": None}),
         ):
-            encoded = await Slices().encoded(document, media_type)
+            encoded = b"".join(await Slices().encoded(document, media_type))
             assert decode(encoded) == plain
             assert encoded == (cbor2.dumps(plain) if media_type == CBOR else msgspec.json.encode(plain))
 

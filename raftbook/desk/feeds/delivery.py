@@ -4,33 +4,42 @@ Subscribers of the same channel, encoding and interval are a group. Nearly alway
 position. So one block of frames is encoded for them, and each subscriber costs one write.
 
 A delivery follows each turn of the node's loop in which entries were applied. After it, the node has REST times as long
-for its other work before the next one. The snapshot of a deep book is written in slices, one in each turn of the loop,
-and once for all members of a group that wait for it.
+for its other work before the next one. A snapshot follows the rule for large reads (slices.py), and is written once for
+all members of a group that wait for it. A subscriber that is far behind catches up in steps.
 """
 
 from __future__ import annotations
 
 import asyncio
+import time
+from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple, Protocol
+from itertools import accumulate
+from math import inf
+from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 from raftbook.desk.feeds.alarm import Alarm
 from raftbook.desk.feeds.outlet import Outlet
-from raftbook.errors import ProblemError
+from raftbook.errors import ProblemError, RaftbookError
 from raftbook.feed import Feed, MarketChannel
-from raftbook.feed.channels import Snapshot
+from raftbook.feed.channels import OwnFormat, Snapshot
+from raftbook.feed.feed import FeedEntry
+from raftbook.feed.symbol_feed import FeedUpdate
 from raftbook.near_names import check_symbol
+from raftbook.server.conversation import TRY_AGAIN_LATER
 from raftbook.server.formats.frames import Encoding, frame_in_pieces
-from raftbook.server.formats.slices import Items
+from raftbook.server.formats.media_types import CBOR, JSON
+from raftbook.server.formats.problems import problem_of, unexpected
+from raftbook.server.formats.slices import Items, Slices, pieces_of
 
 REST: Final = 2
 """At most a third of the loop's time goes into delivery."""
-SLICE_S: Final = 0.002
-"""How long the writing of a snapshot may hold the event loop at a time."""
-STEP_REST_S: Final = 0.04
-"""The pause between two steps, while updates are made for a subscriber that resumes."""
+SLICE_S: Final = 0.005
+"""After this time, a delivery goes on with its other groups in the next turn of the loop."""
+STEP_EVENTS: Final = 1_000
+"""A subscriber that is behind by more events catches up in steps of so many, or of one entry."""
 AHEAD_WAIT_S: Final = 5.0
 """How long a subscriber that is ahead of this node waits for it to catch up."""
 
@@ -44,9 +53,22 @@ class MessageChannel(Protocol):
     @property
     def key(self) -> tuple[str, ...]: ...
     def head(self, feed: Feed) -> int: ...
-    def snapshot(self, feed: Feed) -> Snapshot | bytes: ...
+    def size(self, feed: Feed) -> int:
+        """How many orders or levels a snapshot looks at."""
+
+    def snapshot(self, feed: Feed) -> Snapshot | Iterator[bytes]:
+        """Only an OwnFormat makes bytes: the pieces of one message. The state is read before the first one comes."""
+
     def messages_after(self, feed: Feed, position: int, /) -> Sequence[object] | None:
         """None if the feed no longer has everything after `position`. Then `snapshot` is sent."""
+
+
+@runtime_checkable
+class EntryChannel(Protocol):
+    """A channel whose positions are log indexes, and that can tell some entries without the later ones."""
+
+    def messages_of(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
+        """`entries` are the next ones after `position`. There is at least one."""
 
 
 @dataclass(slots=True)
@@ -64,7 +86,6 @@ class Block(NamedTuple):
 
     frames: bytes
     message_count: int
-    is_snapshot: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -74,8 +95,14 @@ class Subscription:
     outlet: Outlet
     group: Group
     position: int
-    timer: asyncio.TimerHandle | None = None
-    """Set while updates are made for it, or while it is ahead of this node."""
+    client: str
+    """Whose turns it takes."""
+    waiting: asyncio.TimerHandle | asyncio.Task[None] | None = None
+    """Set while it catches up, or while it is ahead of this node."""
+
+    @property
+    def lacks_snapshot(self) -> bool:
+        return self.waiting is None and self in self.group.joining
 
 
 class Group:
@@ -90,27 +117,56 @@ class Group:
         """All `members` have everything up to this sequence."""
         self.members: dict[Subscription, None] = {}
         self.joining: dict[Subscription, None] = {}
-        """Subscriptions with a timer wait for updates to be made, the others for a snapshot."""
-        self.writing: tuple[int, Generator[None, None, Block]] | None = None
-        """The snapshot that is being written for them: its position, and the generator that writes it."""
+        """Subscriptions that are `waiting` catch up. The others wait for a snapshot."""
+        self.writing: asyncio.Task[None] | None = None
+        """Writes the snapshot for them."""
+        self.latest_snapshot: tuple[int, list[bytes]] | None = None
+        """For others that join a market's channel at the same position."""
         self._made_up_to = 0
         self._latest: tuple[int, int, Block] | None = None
-        self._snapshot: tuple[int, Block] | None = None
 
-    def snapshot(self, feed: Feed) -> Generator[None, None, Block]:
-        """The current snapshot, encoded once for all that join at this position. The feed may change between pieces."""
-        head = self.channel.head(feed)
-        if self._snapshot is not None and self._snapshot[0] == head and isinstance(self.channel, MarketChannel):
-            return self._snapshot[1]
+    @property
+    def lacking_snapshot(self) -> list[Subscription]:
+        return [subscription for subscription in self.joining if subscription.lacks_snapshot]
+
+    def snapshot(self, feed: Feed) -> Iterator[bytes]:
+        """The pieces of the current snapshot, for `framed`. The feed may change after the first one."""
         snapshot = self.channel.snapshot(feed)
-        if isinstance(snapshot, bytes):
-            frames = snapshot
-        else:
+        if isinstance(snapshot, Snapshot):
             whole = snapshot.message | {name: Items(*long_list) for name, long_list in snapshot.lists.items()}
-            frames = yield from frame_in_pieces(self.encoding, whole)
-        block = Block(frames, 1, is_snapshot=True)
-        self._snapshot = (head, block)
-        return block
+            snapshot = pieces_of(whole, CBOR if self.encoding is Encoding.CBOR else JSON)
+        yield from snapshot
+
+    def framed(self, pieces: list[bytes]) -> list[bytes]:
+        return pieces if isinstance(self.channel, OwnFormat) else frame_in_pieces(self.encoding, pieces)
+
+    def events_after(self, feed: Feed, position: int) -> int:
+        """How many events a subscriber at `position` has to hear of. Counts at most a few more than STEP_EVENTS."""
+        if isinstance(self.channel, MarketChannel):
+            return self.channel.head(feed) - position
+        if isinstance(self.channel, EntryChannel):
+            return feed.events_after(position, STEP_EVENTS)
+        return 0
+
+    def step_after(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+        """As `block_after`, for about STEP_EVENTS events. Also returns the position after them."""
+        channel = self.channel
+        if self.events_after(feed, position) <= STEP_EVENTS:
+            block = self.block_after(feed, position)
+            return None if block is None else (block, channel.head(feed))
+        if isinstance(channel, MarketChannel):
+            updates = feed.updates_after(channel.symbol, position)
+            if updates is None:
+                return None
+            del updates[bisect_left(updates, position + STEP_EVENTS, key=_last_sequence) + 1 :]
+            return self._of_updates(channel, feed, updates, position), _last_sequence(updates[-1])
+        assert isinstance(channel, EntryChannel), "the others are never far behind"
+        entries = feed.entries_after(position)
+        if entries is None:
+            return None
+        sizes = accumulate(entry.size for entry in entries)
+        del entries[next(count for count, size in enumerate(sizes, 1) if size >= STEP_EVENTS) :]
+        return self._encoded(channel.messages_of(feed, position, entries)), entries[-1].index
 
     def make_updates(self, feed: Feed, head: int) -> None:
         """Makes updates while their interval lasts. To make all at its end would hold up the loop."""
@@ -140,8 +196,9 @@ class Group:
             messages = channel.messages_after(feed, position)
             return None if messages is None else self._encoded(messages)
         updates = feed.updates_after(channel.symbol, position)
-        if updates is None:
-            return None
+        return None if updates is None else self._of_updates(channel, feed, updates, position)
+
+    def _of_updates(self, channel: MarketChannel, feed: Feed, updates: list[FeedUpdate], position: int) -> Block:
         instrument = channel.instrument(feed)
         if self.interval_s:
             return self._encoded(channel.merged_messages(updates, position, instrument))
@@ -165,27 +222,40 @@ class Group:
         frames = [message if isinstance(message, bytes) else self.encoding.frame(message) for message in messages]
         return Block(b"".join(frames), len(frames))
 
+    def stop_writing(self) -> None:
+        if self.writing is not None:
+            self.writing.cancel()
+            self.writing = None
+
     def forget_blocks(self) -> None:
         """Frees the blocks that all members have."""
-        self._latest = self._snapshot = None
+        self._latest = self.latest_snapshot = None
+
+
+def _last_sequence(held: FeedUpdate) -> int:
+    return held.touched.last_sequence
 
 
 class Delivery:
     """All groups of a node, and the times of their messages. Use it only on the node's event loop."""
 
-    def __init__(self, feed: Callable[[], Feed]) -> None:
+    def __init__(self, feed: Callable[[], Feed], slices: Slices) -> None:
         self._feed = feed
+        self._slices = slices
         self._groups: dict[tuple[tuple[str, ...], Encoding, float], Group] = {}
         self._free_at = 0.0
         self._alarm = Alarm()
-        self._unfinished: deque[Group] = deque()
-        """Groups whose snapshot is being written, in the order of their turns."""
+        self._unserved: deque[Group] = deque()
+        """The groups that the current delivery has not reached yet."""
+        self._has_news = False
+        """Whether the feed has changed during the current delivery."""
         self.figures = FeedFigures()
 
     # Subscribing.
 
     def subscribe(
         self,
+        client: str,
         outlet: Outlet,
         channel: MarketChannel | MessageChannel,
         encoding: Encoding,
@@ -207,110 +277,135 @@ class Delivery:
         group = self._groups.get(key)
         if group is None:
             group = self._groups[key] = Group(channel, encoding, interval_s)
-        subscription = Subscription(outlet, group, from_sequence or 0)
+        subscription = Subscription(outlet, group, from_sequence or 0, client)
         if from_sequence is not None and from_sequence > group.channel.head(feed):
             group.members[subscription] = None
-            subscription.timer = asyncio.get_running_loop().call_later(AHEAD_WAIT_S, self._give_up, subscription, fail)
+            loop = asyncio.get_running_loop()
+            subscription.waiting = loop.call_later(AHEAD_WAIT_S, self._give_up, subscription, fail)
         else:
             self._begin(subscription, from_sequence)
         self.figures.subscriptions += 1
         return subscription
 
     def _begin(self, subscription: Subscription, from_sequence: int | None) -> None:
-        """Sends the first messages of a subscription. If many updates must be made first, it continues later."""
-        group, feed = subscription.group, self._feed()
-        channel = group.channel
-        subscription.timer = None
+        """Sends the first messages of a subscription. If they are many, it continues later."""
+        group = subscription.group
         group.joining[subscription] = None
         if from_sequence is None:
             self._join(subscription)
             return
-        if isinstance(channel, MarketChannel) and not feed.make_updates_after(channel.symbol, from_sequence):
-            loop = asyncio.get_running_loop()
-            subscription.timer = loop.call_later(STEP_REST_S, self._begin, subscription, from_sequence)
+        subscription.position = from_sequence
+        if self._slices.may_read_now(group.events_after(self._feed(), from_sequence)) and self._step(subscription):
             return
-        head = channel.head(feed)
-        if from_sequence < head:
-            block = group.block_after(feed, from_sequence)
-            if block is None:
+        subscription.waiting = asyncio.create_task(self._catch_up(subscription))
+
+    async def _catch_up(self, subscription: Subscription) -> None:
+        try:
+            while True:
+                size = subscription.group.events_after(self._feed(), subscription.position)
+                async with self._slices.reading(subscription.client, size):
+                    if self._step(subscription):
+                        return
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            _end(subscription, error)
+
+    def _step(self, subscription: Subscription) -> bool:
+        """Sends some of what the subscriber lacks. Returns False if more steps are needed."""
+        group, feed = subscription.group, self._feed()
+        head = group.channel.head(feed)
+        if subscription.position < head:
+            step = group.step_after(feed, subscription.position)
+            if step is None:
+                subscription.waiting = None
                 self._join(subscription)
-                return
-            self._queue(subscription.outlet, block)
+                return True
+            block, subscription.position = step
+            self.figures.messages_sent += block.message_count
+            self.figures.bytes_sent += len(block.frames)
+            subscription.outlet.write_long([block.frames])
+            if subscription.position < head:
+                return False
+        subscription.waiting = None
         del group.joining[subscription]
         if not group.members:
             group.head = head
         group.members[subscription] = None
         subscription.position = head
         subscription.outlet.flush()
+        return True
 
     def _join(self, subscription: Subscription) -> None:
         """Lets the subscriber wait for a snapshot: the one being written for its group, or a new one."""
-        group = subscription.group
-        if subscription.timer is not None:
-            subscription.timer.cancel()
-            subscription.timer = None
+        group, feed = subscription.group, self._feed()
+        if subscription.waiting is not None:
+            subscription.waiting.cancel()
+            subscription.waiting = None
         group.members.pop(subscription, None)
         group.joining[subscription] = None
-        if group.writing is None:
-            feed = self._feed()
-            group.writing = group.channel.head(feed), group.snapshot(feed)
-            if not self._write_snapshot(group):
-                self._unfinished.append(group)
-                if len(self._unfinished) == 1:
-                    asyncio.get_running_loop().call_soon(self._write_on)
-
-    def _write_on(self) -> None:
-        """Writes a slice of the next snapshot."""
-        group = self._unfinished[0]
-        if self._write_snapshot(group):
-            self._unfinished.popleft()
+        if group.writing is not None:
+            return
+        head, size = group.channel.head(feed), group.channel.size(feed)
+        if group.latest_snapshot is not None and group.latest_snapshot[0] == head:
+            self._send_snapshot(group, *group.latest_snapshot)
+        elif self._slices.may_read_now(size):
+            self._send_snapshot(group, head, group.framed([b"".join(group.snapshot(feed))]))
         else:
-            self._unfinished.rotate(-1)
-        if self._unfinished:
-            asyncio.get_running_loop().call_soon(self._write_on)
+            group.writing = asyncio.create_task(self._write_snapshot(group, subscription.client, size))
 
-    def _write_snapshot(self, group: Group) -> bool:
-        """Writes a slice. Once the snapshot is complete, sends it and the updates since. False if more is left."""
-        assert group.writing is not None, "somebody waits for it"
-        head, writing = group.writing
-        loop = asyncio.get_running_loop()
-        began_at = loop.time()
-        waiting = [subscription for subscription in group.joining if subscription.timer is None]
+    async def _write_snapshot(self, group: Group, client: str, size: int) -> None:
+        head = 0
+
+        def begin() -> Iterator[bytes]:
+            nonlocal head
+            head = group.channel.head(self._feed())
+            return group.snapshot(self._feed())
+
         try:
-            while waiting:
-                next(writing)
-                if loop.time() - began_at >= SLICE_S:
-                    return False
-        except StopIteration as whole:
-            block: Block = whole.value
-        group.writing = None
-        writing.close()
+            pieces = await self._slices.pieces(client, size, begin)
+            group.writing = None
+            self._send_snapshot(group, head, group.framed(pieces))
+        except Exception as error:  # noqa: BLE001 (it ends these connections and no other)
+            group.writing = None
+            for subscription in group.lacking_snapshot:
+                _end(subscription, error)
+
+    def _send_snapshot(self, group: Group, head: int, pieces: list[bytes]) -> None:
+        """Sends it to all who wait for it, and then the updates since."""
+        size_bytes = sum(map(len, pieces))
+        if isinstance(group.channel, MarketChannel):
+            group.latest_snapshot = head, pieces
+        waiting = group.lacking_snapshot
         for subscription in waiting:
-            self._queue(subscription.outlet, block)
-            subscription.outlet.flush()
+            del group.joining[subscription]  # One that needs another snapshot must not take the others with it.
+        for subscription in waiting:
+            self.figures.messages_sent += 1
+            self.figures.bytes_sent += size_bytes
+            subscription.outlet.write_long(pieces)
             self._begin(subscription, head)
-        return True
 
     def start_again(self) -> None:
         """Sends every subscriber a snapshot. Call this if what they have got may be false."""
         for group in self._groups.values():
             group.head = -1
             group.forget_blocks()
-            for subscription in list(group.members):
+            group.stop_writing()
+            for subscription in [*group.members, *group.joining]:
                 self._join(subscription)
 
     def unsubscribe(self, subscription: Subscription) -> None:
         group = subscription.group
         group.members.pop(subscription, None)
         group.joining.pop(subscription, None)
-        if subscription.timer is not None:
-            subscription.timer.cancel()
+        if subscription.waiting is not None:
+            subscription.waiting.cancel()
+        if not any(other.waiting is None for other in group.joining):
+            group.stop_writing()
         if not group.members and not group.joining:
             del self._groups[group.channel.key, group.encoding, group.interval_s]
         self.figures.subscriptions -= 1
 
     def _give_up(self, subscription: Subscription, fail: Callable[[ProblemError], None]) -> None:
-        subscription.timer = None
+        subscription.waiting = None
         feed, channel = self._feed(), subscription.group.channel
         head = channel.head(feed)
         if subscription.position <= head:
@@ -336,35 +431,47 @@ class Delivery:
         """Called when the feed has new updates."""
         if not self._groups:
             return
-        if asyncio.get_running_loop().time() >= self._free_at:
+        if self._unserved:
+            self._has_news = True
+        elif asyncio.get_running_loop().time() >= self._free_at:
             self._deliver()
         else:
             self._alarm.set(self._free_at, self._deliver)
 
     def _deliver(self) -> None:
-        loop = asyncio.get_running_loop()
         self._alarm.cancel()
-        began_at = loop.time()
-        next_due_at = float("inf")
-        feed = self._feed()
+        self._has_news = False
+        self._unserved.extend(self._groups.values())
+        self._deliver_slice(0.0, inf)
+
+    def _deliver_slice(self, used_s: float, next_due_at: float) -> None:
+        """The earlier slices of this delivery took `used_s`, and the first of their intervals ends at `next_due_at`."""
+        loop, feed, unserved = asyncio.get_running_loop(), self._feed(), self._unserved
+        began_at, until = loop.time(), time.perf_counter() + SLICE_S
         touched: list[Outlet] = []
-        for group in self._groups.values():
-            head = group.channel.head(feed)
-            if head <= group.head:
-                continue
-            if group.interval_s and group.due_at > began_at:
-                group.make_updates(feed, head)
-                next_due_at = min(next_due_at, group.due_at)
-                continue
-            group.due_at = began_at + group.interval_s
-            group.head = head
-            self._deliver_to(group, feed, touched)
+        while unserved:
+            group = unserved.popleft()
+            head = group.channel.head(feed) if group.members else -1
+            if head > group.head:
+                if group.interval_s and group.due_at > began_at:
+                    group.make_updates(feed, head)
+                    next_due_at = min(next_due_at, group.due_at)
+                else:
+                    group.due_at = began_at + group.interval_s
+                    group.head = head
+                    self._deliver_to(group, feed, touched)
+            if time.perf_counter() >= until:
+                break
         for outlet in touched:
             outlet.flush()
         ended_at = loop.time()
-        self._free_at = ended_at + REST * (ended_at - began_at)
-        if next_due_at != float("inf"):
-            self._alarm.set(max(next_due_at, self._free_at), self._deliver)
+        used_s += ended_at - began_at
+        if unserved:
+            loop.call_soon(self._deliver_slice, used_s, next_due_at)
+            return
+        self._free_at = ended_at + REST * used_s
+        if self._has_news or next_due_at != inf:
+            self._alarm.set(self._free_at if self._has_news else max(next_due_at, self._free_at), self._deliver)
 
     def _deliver_to(self, group: Group, feed: Feed, touched: list[Outlet]) -> None:
         head, figures = group.head, self.figures
@@ -386,10 +493,9 @@ class Delivery:
                     touched.append(subscription.outlet)
         group.forget_blocks()
 
-    def _queue(self, outlet: Outlet, block: Block) -> None:
-        self.figures.messages_sent += block.message_count
-        self.figures.bytes_sent += len(block.frames)
-        if block.is_snapshot:
-            outlet.queue_snapshot(block.frames)
-        else:
-            outlet.queue(block.frames)
+
+def _end(subscription: Subscription, error: Exception) -> None:
+    problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
+    subscription.outlet.socket.end(
+        TRY_AGAIN_LATER, f"the node could not begin a subscription ({problem.code}); try again"
+    )

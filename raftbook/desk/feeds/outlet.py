@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from typing import Final
 
 from raftbook.json_format import Json
@@ -20,7 +21,6 @@ class Outlet:
         self.has_fallen_behind = False
         self._max_backlog_bytes = max_backlog_bytes
         self._allowed_bytes = max_backlog_bytes
-        self._has_snapshot_queued = False
         self._queued: list[bytes] = []
 
     def say(self, message: Json, encoding: Encoding | None = None) -> None:
@@ -41,10 +41,16 @@ class Outlet:
         self._queued.append(frames)
         return len(self._queued) == 1
 
-    def queue_snapshot(self, frames: bytes) -> bool:
-        """Like `queue`. A snapshot may exceed the limit, which then counts from the end of the snapshot."""
-        self._has_snapshot_queued = True
-        return self.queue(frames)
+    def write_long(self, pieces: Sequence[bytes]) -> None:
+        """Writes a snapshot or a long answer, after all queued frames. The limit then counts from its end."""
+        self.flush()
+        if self._has_room():
+            self._allowed_bytes = self.socket.buffered_bytes + sum([len(piece) for piece in pieces])
+            self._allowed_bytes += self._max_backlog_bytes
+            if len(pieces) == 1:
+                self.socket.write_frames(pieces[0])
+            else:
+                self.socket.write_pieces(pieces)
 
     def flush(self) -> None:
         """Writes all queued frames, or closes the connection if too many bytes are waiting already."""
@@ -52,17 +58,17 @@ class Outlet:
         if not queued:
             return
         self._queued = []
+        if self._has_room():
+            self.socket.write_frames(queued[0] if len(queued) == 1 else b"".join(queued))
+
+    def _has_room(self) -> bool:
         buffered_bytes = self.socket.buffered_bytes
         if buffered_bytes > self._allowed_bytes:
             self._fall_behind()
-            return
+            return False
         if buffered_bytes <= self._max_backlog_bytes:
             self._allowed_bytes = self._max_backlog_bytes
-        frames = queued[0] if len(queued) == 1 else b"".join(queued)
-        if self._has_snapshot_queued:
-            self._has_snapshot_queued = False
-            self._allowed_bytes = buffered_bytes + len(frames) + self._max_backlog_bytes
-        self.socket.write_frames(frames)
+        return True
 
     def _fall_behind(self) -> None:
         if not self.has_fallen_behind:

@@ -91,6 +91,9 @@ class AccountEvents:
     def head(self, feed: Feed) -> int:
         return feed.index
 
+    def size(self, _: Feed) -> int:
+        return 0
+
     def snapshot(self, _: Feed) -> NoReturn:
         raise AssertionError("it is never asked for: a subscription begins with a position, and ends at a gap")
 

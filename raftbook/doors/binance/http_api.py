@@ -25,6 +25,7 @@ from raftbook.server.formats.bodies import has_body, read_body
 from raftbook.server.formats.headers import header_of, list_header_of
 from raftbook.server.formats.media_types import JSON
 from raftbook.server.formats.problems import STALE_HEADER
+from raftbook.server.formats.responses import response_of
 from raftbook.vocabulary.types import Role
 
 _USED_WEIGHT: Final = "X-MBX-USED-WEIGHT-1M"
@@ -55,14 +56,16 @@ class HttpApi:
         try:
             has_microseconds = wants_microseconds(header_of(scope, _TIME_UNIT))
             answer = await self._answer(scope, receive, headers, has_microseconds)
-            response = Response(answer, media_type=JSON, headers=headers)
+            response = response_of(answer, 200, JSON, headers)
         except ClientDisconnect:
             return  # Nothing was done, and nobody reads an answer.
         except Exception as error:  # noqa: BLE001 (told by `refusal`)
             response = refusal(error, headers, has_microseconds=has_microseconds)
         await response(scope, receive, send)
 
-    async def _answer(self, scope: Scope, receive: Receive, headers: dict[str, str], has_microseconds: bool) -> bytes:
+    async def _answer(
+        self, scope: Scope, receive: Receive, headers: dict[str, str], has_microseconds: bool
+    ) -> list[bytes]:
         place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
         request = self._requests.get(place)
         if request is None:

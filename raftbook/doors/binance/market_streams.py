@@ -59,6 +59,9 @@ class Stream(ABC):
         events = self._events_after(feed, position)
         return [{"stream": self._name, "data": event} for event in events] if self.is_combined else events
 
+    def size(self, _: Feed) -> int:
+        return 0
+
     def snapshot(self, _: Feed) -> Snapshot:
         raise AssertionError("a stream has messages after every position")
 

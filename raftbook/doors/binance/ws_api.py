@@ -24,7 +24,14 @@ from raftbook.doors.binance.common.calls import NUMBER, TIMEOUT_S, Signer
 from raftbook.doors.binance.common.errors import MALFORMED, UNREAD, UNSUPPORTED, BinanceError
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.doors.binance.websocket import Message, MessageSession, Options
-from raftbook.doors.binance.ws_requests import REQUESTS_BY_NAME, OpenRequests, method_of, shows_limits_in, texts_of
+from raftbook.doors.binance.ws_requests import (
+    REQUESTS_BY_NAME,
+    LongResult,
+    OpenRequests,
+    method_of,
+    shows_limits_in,
+    texts_of,
+)
 from raftbook.errors import ProblemError
 from raftbook.json_format import Json
 from raftbook.server.conversation import Socket
@@ -122,9 +129,10 @@ class ApiSession(MessageSession):
         if request is not None:
             if request.method == "GET":
                 self._reading.add(cast("asyncio.Task[object]", asyncio.current_task()))
-            return await self._backend.answer(
+            pieces = await self._backend.answer(
                 request, given, caller, signer, self._submit, has_microseconds=self._has_microseconds
             )
+            return pieces[0] if len(pieces) == 1 else LongResult(pieces)
         assert own is not None
         if not given.keys() <= {own.parameter}:
             raise BinanceError(UNREAD)

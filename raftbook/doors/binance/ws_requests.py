@@ -31,7 +31,7 @@ from raftbook.doors.binance.websocket import Message, Options
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError
 from raftbook.json_format import Json, dumps
-from raftbook.server.formats.frames import text_frame
+from raftbook.server.formats.frames import Encoding, frame_in_pieces, text_frame
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import Role
 
@@ -54,6 +54,14 @@ class _Order:
         self.message_id = message_id
         self.shows_limits = shows_limits
         self.submission = submission
+
+
+@final
+class LongResult:
+    """JSON in pieces, whose times have the unit of the connection already."""
+
+    def __init__(self, pieces: list[bytes]) -> None:
+        self.pieces = pieces
 
 
 @final
@@ -191,6 +199,12 @@ class OpenRequests:
 
     def say(self, message_id: object, result: object, shows_limits: bool | None) -> None:
         """A result that is `bytes` is JSON whose times have the unit of the connection already."""
+        if isinstance(result, LongResult):
+            before = dumps({"id": message_id, "status": 200})[:-1] + b',"result":'
+            limits = dumps(self._with_limits({}, shows_limits))[1:]
+            after = limits if limits == b"}" else b"," + limits
+            self._outlet.write_long(frame_in_pieces(Encoding.JSON, [before, *result.pieces, after]))
+            return
         if isinstance(result, bytes):
             result = _Raw(result)
         elif self._has_microseconds:
@@ -209,10 +223,13 @@ class OpenRequests:
         self._write({"id": message_id, "status": fault.status, "error": error}, shows_limits)
 
     def _write(self, answer: Json, shows_limits: bool | None) -> None:
+        self._outlet.write_soon(text_frame(dumps(self._with_limits(answer, shows_limits))))
+
+    def _with_limits(self, answer: Json, shows_limits: bool | None) -> Json:
         count = self._backend.weights.add(self._address)
         if self.shows_limits if shows_limits is None else shows_limits:
             answer["rateLimits"] = address_limits(self._caller, count)
-        self._outlet.write_soon(text_frame(dumps(answer)))
+        return answer
 
 
 def method_of(message: Message) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections import deque
 from collections.abc import Sequence
 from math import inf
 from typing import Final
@@ -15,6 +17,7 @@ from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import Message
 from raftbook.doors.fix.protocol.logon import Logon
 from raftbook.doors.fix.protocol.market import (
+    TOO_DEEP,
     BookChannel,
     NotServedError,
     Obstacle,
@@ -24,12 +27,14 @@ from raftbook.doors.fix.protocol.market import (
     request_reject,
     security_lists,
     unpacked,
+    unpacked_long,
     wish_of,
 )
 from raftbook.doors.fix.protocol.service import OTHER_REASON, UNKNOWN_ID, OwnNumbers, Reject
-from raftbook.errors import ProblemError
+from raftbook.errors import ProblemError, RaftbookError
 from raftbook.near_names import check_symbol
 from raftbook.server.formats.frames import Encoding
+from raftbook.server.formats.problems import problem_of, unexpected
 
 _OPTIONS: Final = SubscriptionOptions(Encoding.JSON, None, 0.0, lambda _: None)
 """The channels make their own bytes, so the encoding is not used."""
@@ -50,6 +55,9 @@ class DeskSink:
     def write_frames(self, frames: bytes) -> None:
         for message in unpacked(frames):
             self._connection.send(message)
+
+    def write_pieces(self, pieces: Sequence[bytes], /) -> None:
+        self._connection.send(unpacked_long(pieces))
 
     def end(self, code: int, reason: str) -> None:
         if code == NOT_AUTHENTICATED:
@@ -80,6 +88,11 @@ class MarketData:
         self._connection = connection
         outlet = Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)
         self._visit = desk.visit(caller, Client(outlet))
+        self._slices = desk.slices
+        self._wanted: deque[BookChannel] = deque()
+        """The snapshots that the latest request still lacks. The next is made when the last one is written."""
+        self._route = ""
+        self._writing: asyncio.Task[None] | None = None
 
     def log_on(self, _logon: Logon, /) -> None:
         self._connection.session.accept(self._connection.now(), self, OwnNumbers())
@@ -88,6 +101,9 @@ class MarketData:
         return inf
 
     def may_take(self, _message: Message, /) -> bool:
+        """The snapshots of a request come before the answers to later ones."""
+        if self._wanted or any(one.lacks_snapshot for one in self._visit.subscriptions.values()):
+            return False
         return count_request(self._visit.caller, self._connection)
 
     def take(self, message: Message, _next_incoming: int, /) -> bool:
@@ -105,9 +121,30 @@ class MarketData:
         self._connection.send(reject.message())
 
     def flush(self) -> None:
-        """It has answered each request at once."""
+        """Begins the next snapshot that is wanted."""
+        connection, feed = self._connection, self._reads.feed
+        while self._wanted and self._writing is None and not connection.session.backlog_bytes:
+            size = self._wanted[0].size(feed)
+            if self._slices.may_read_now(size):
+                connection.send(unpacked_long([*self._wanted.popleft().snapshot(feed)], self._route))
+            else:
+                self._writing = asyncio.create_task(self._write_snapshot(self._wanted[0], size))
+
+    async def _write_snapshot(self, channel: BookChannel, size: int) -> None:
+        try:
+            pieces = await self._slices.pieces(
+                self._visit.caller.name, size, lambda: channel.snapshot(self._reads.feed)
+            )
+            self._connection.send(unpacked_long(pieces, self._route))
+        except Exception as error:  # noqa: BLE001 (it ends this session and no other)
+            problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
+            self._connection.log_out(f"the node could not read the book ({problem.code}); try again")
+        self._wanted.popleft()
+        self._writing = None
 
     async def close(self) -> None:
+        if self._writing is not None:
+            self._writing.cancel()
         await self._visit.close()
 
     def _take_book_request(self, message: Message) -> None:
@@ -122,10 +159,12 @@ class MarketData:
             self._check_symbols(channels)
             self._visit.caller.count_more(len(channels) - 1)
             if wish is Wish.SUBSCRIBE:
+                if any(channel.is_too_deep(self._reads.feed) for channel in channels):
+                    raise NotServedError(Obstacle.DEPTH, TOO_DEEP)  # noqa: TRY301
                 self._subscribe(request, channels)
             else:
-                reads = self._reads
-                self._connection.send(channel.full_refresh(reads.feed) for channel in channels)
+                self._wanted.extend(channels)
+                self._route = self._connection.session.route
         except NotServedError as error:
             self._connection.send(request_reject(request_id, error))
 

@@ -5,7 +5,7 @@ A server's frames are not masked, so one frame does for every client that gets t
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Sequence
 from enum import Enum
 from struct import Struct
 from typing import Final
@@ -13,9 +13,7 @@ from typing import Final
 import cbor2
 from librt.strings import BytesWriter
 
-from raftbook.json_format import Json, dumps
-from raftbook.server.formats.media_types import CBOR, JSON
-from raftbook.server.formats.slices import pieces_of
+from raftbook.json_format import dumps
 
 _FINAL_TEXT: Final = 0x81
 _FINAL_BINARY: Final = 0x82
@@ -64,17 +62,13 @@ def end_text_frame(out: BytesWriter) -> bytes:
     return out.getvalue()
 
 
-def frame_in_pieces(encoding: Encoding, message: Json) -> Generator[None, None, bytes]:
-    """Like `Encoding.frame`, for a message with Items (slices.py).
-
-    It yields after a few Items, so that the caller can do other work in between. It is not a method of Encoding, since
-    mypyc cannot compile a generator in an Enum.
-    """
-    written = []
-    for piece in pieces_of(message, CBOR if encoding is Encoding.CBOR else JSON):
-        written.append(piece)
-        yield
-    return _frame(_FINAL_BINARY if encoding is Encoding.CBOR else _FINAL_TEXT, b"".join(written))
+def frame_in_pieces(encoding: Encoding, payload: Sequence[bytes]) -> list[bytes]:
+    """One frame, from a payload in pieces. A short one is one piece. A long one is not copied."""
+    first_byte = _FINAL_BINARY if encoding is Encoding.CBOR else _FINAL_TEXT
+    size_bytes = sum([len(piece) for piece in payload])
+    if size_bytes < 1 << 16:
+        return [_frame(first_byte, b"".join(payload))]
+    return [_long_head(first_byte, _LENGTH_OF_64_BITS, size_bytes), *payload]
 
 
 def _frame(first_byte: int, payload: bytes) -> bytes:

@@ -1,22 +1,33 @@
-"""Large answers are written in slices, because all clients share one loop, and no request may hold it for long.
+"""The rule for large reads. All clients share one loop, and no request may hold it for long.
+
+A read says how many orders or levels it may look at, before it looks at any:
+
+| size                | who reads the state                  | when                                    |
+|---------------------|--------------------------------------|-----------------------------------------|
+| up to SMALL_READING | the loop                             | at once, unless this turn has had many  |
+| up to LARGEST_COPY  | the loop                             | one at a time, with clients in turn     |
+| larger              | a forked child, from its own memory  | the same, in a queue of their own       |
 
 Most of the time goes into turning orders, events and reports into JSON or CBOR. So a handler returns them as Items,
-which are written a slice at a time. A handler that also looks at many orders returns a Reading (endpoint.py). It reads
-them at one log index. Large readings run one after the other.
+which are written a slice at a time. An answer stays a list of pieces until it is sent, since even one copy can be long.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final, NamedTuple, TypeGuard, cast
+from functools import cache
+from itertools import islice
+from typing import Any, Final, NamedTuple, TypeGuard, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
 import cbor2
 import msgspec
 
 from raftbook.json_format import dumps
+from raftbook.node.forked_child import written_by_child
 from raftbook.server.formats.media_types import CBOR
 from raftbook.vocabulary.cbor import ARRAY, head
 
@@ -26,7 +37,16 @@ FIRST_SLICE_BYTES: Final = 1 << 13
 """The first slice is smaller, because many answers may begin in one turn of the loop."""
 SMALL_READING: Final = 500
 """Readings of up to this many orders do not wait for large ones."""
+LARGEST_COPY: Final = 5_000
+"""The loop copies at most so many orders for one read. It takes up to 15 ms, about as long as a fork."""
+SMALL_IN_A_TURN: Final = 2_000
+"""Small readings of so many orders together begin at once in one turn of the loop. The others wait."""
+TINY_READING: Final = 20
+"""Such a reading costs no more than its request, so it never waits."""
+PART: Final = 500
+"""How many values of a long list are worked on in one turn of the loop."""
 
+_T = TypeVar("_T")
 _TOGETHER: Final = 16
 """How many elements are encoded with one call, which is faster than one by one."""
 _MAP: Final = 0xA0
@@ -39,45 +59,165 @@ class Items(NamedTuple):
     write: Callable[[Any], object]
 
 
-class Slices:
-    """Shares the loop between all answers of an application."""
+class Packed(Sequence[_T]):
+    """A long list whose parts are bytes until they are read. A million objects would take long even to free."""
+
+    def __init__(self, decode: Callable[[bytes], Sequence[_T]]) -> None:
+        self._decode = decode
+        self._parts: list[bytes] = []
+        self._firsts = [0]
+        self._latest: tuple[int, Sequence[_T]] = -1, ()
+
+    def add(self, part: bytes, count: int) -> None:
+        """Appends `count` values, which `decode` makes of `part`."""
+        self._parts.append(part)
+        self._firsts.append(self._firsts[-1] + count)
+
+    def __len__(self) -> int:
+        return self._firsts[-1]
+
+    @overload
+    def __getitem__(self, at: int) -> _T: ...
+    @overload
+    def __getitem__(self, at: slice) -> Sequence[_T]: ...
+    def __getitem__(self, at: int | slice) -> _T | Sequence[_T]:
+        if isinstance(at, slice):
+            return [self[one] for one in range(len(self))[at]]
+        at = range(len(self))[at]
+        place = bisect_right(self._firsts, at) - 1
+        if self._latest[0] != place:
+            self._latest = place, self._decode(self._parts[place])
+        return self._latest[1][at - self._firsts[place]]
+
+
+class _Queue:
+    """Lets one in at a time. Each client has only one place in the queue, however much it requests."""
 
     def __init__(self) -> None:
+        self._first = asyncio.Lock()
+        self._first_of: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    @asynccontextmanager
+    async def place(self, client: str) -> AsyncIterator[None]:
+        own = self._first_of.setdefault(client, asyncio.Lock())
+        async with own, self._first:
+            yield
+
+
+class Slices:
+    """Shares the loop between all answers of an application. Without `may_fork`, the loop makes all of them."""
+
+    def __init__(self) -> None:
+        self.may_fork = True
         self._slice = asyncio.Lock()
-        self._reading = asyncio.Lock()
-        self._reading_of: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._small, self._large, self._forked = _Queue(), _Queue(), _Queue()
+        self._read_in_turn = 0
 
     async def turn(self) -> None:
         """Waits until the caller may hold the loop for a slice. Callers take turns in the order of their arrival."""
         async with self._slice:
             await asyncio.sleep(0)
 
+    def may_read_now(self, size: int) -> bool:
+        """Whether a reading of `size` orders need not wait. If so, it counts as done."""
+        if size <= TINY_READING:
+            return True
+        if size > SMALL_READING or self._read_in_turn + size > SMALL_IN_A_TURN:
+            return False
+        if not self._read_in_turn:
+            asyncio.get_running_loop().call_soon(self._begin_turn)
+        self._read_in_turn += size
+        return True
+
+    def _begin_turn(self) -> None:
+        self._read_in_turn = 0
+
     @asynccontextmanager
     async def reading(self, client: str, size: int) -> AsyncIterator[None]:
-        """Use this around the work on an answer from `size` orders.
+        """Use this around the loop's work on an answer from `size` orders. That work must be bounded, or take turns."""
+        if self.may_read_now(size):
+            yield
+        elif size <= SMALL_READING:
+            async with self._small.place(client):
+                await self.turn()
+            yield
+        else:
+            async with self._large.place(client):
+                await self.turn()
+                yield
 
-        One large reading runs at a time. Each client has only one in the queue, however many it requests.
+    async def pieces(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> list[bytes]:
+        """An answer from `size` orders, however many they are, in pieces.
+
+        `begin` is called on the loop when the read has its turn. It must leave the work to what it returns, such as a
+        generator. That sees the same state as `begin`, until its first piece. Raises as `written_by_child` does.
         """
-        if size <= SMALL_READING:
-            yield
-            return
-        own = self._reading_of.setdefault(client, asyncio.Lock())
-        async with own, self._reading:
+        if size <= LARGEST_COPY or not self.may_fork:
+            async with self.reading(client, size):
+                return await self._collected(begin())
+        async with self._forked.place(client):
             await self.turn()
-            yield
+            return await written_by_child(_in_slices(begin()))
 
-    async def encoded(self, document: object, media_type: str) -> bytes:
-        """The encoded document. It may have plain values, Raw JSON and Items."""
-        pieces = pieces_of(document, media_type)
+    async def values(self, client: str, size: int, begin: Callable[[], Iterable[_T]], kind: object) -> Sequence[_T]:
+        """As `pieces`, for values that do not change, all of one moment. `kind` is their type, for MessagePack."""
+        if size <= LARGEST_COPY or not self.may_fork:
+            async with self.reading(client, size):
+                return list(begin())
+        async with self._forked.place(client):
+            await self.turn()
+            parts = await written_by_child(_packed_parts(begin()))
+        packed = Packed[_T](_decoder_of(kind))
+        for count, part in zip(parts[::2], parts[1::2], strict=True):
+            packed.add(part, int(count))
+        return packed
+
+    async def parts(self, values: Sequence[_T]) -> AsyncIterator[Sequence[_T]]:
+        """The values, PART of them in each turn."""
+        for first in range(0, len(values), PART):
+            if first:
+                await self.turn()
+            yield values[first : first + PART]
+
+    async def encoded(self, document: object, media_type: str) -> list[bytes]:
+        """The encoded document, in pieces. It may have plain values, Raw JSON and Items."""
+        return await self._collected(pieces_of(document, media_type))
+
+    async def _collected(self, pieces: Iterable[bytes]) -> list[bytes]:
+        collected: list[bytes] = []
         written: list[bytes] = []
         size_bytes = SLICE_BYTES - FIRST_SLICE_BYTES
         for piece in pieces:
             written.append(piece)
             size_bytes += len(piece)
             if size_bytes >= SLICE_BYTES:
-                size_bytes = 0
+                collected.append(b"".join(written))
+                written, size_bytes = [], 0
                 await self.turn()
-        return b"".join(written)
+        return [*collected, b"".join(written)] if written or not collected else collected
+
+
+def _in_slices(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    waiting = bytearray()
+    for piece in pieces:
+        waiting += piece
+        while len(waiting) > SLICE_BYTES:
+            yield bytes(waiting[:SLICE_BYTES])
+            del waiting[:SLICE_BYTES]
+    yield bytes(waiting)
+
+
+def _packed_parts(values: Iterable[object]) -> Iterator[bytes]:
+    """Each part comes after the number of its values."""
+    left = iter(values)
+    while part := list(islice(left, PART)):
+        yield b"%d" % len(part)
+        yield msgspec.msgpack.encode(part)
+
+
+@cache
+def _decoder_of(kind: Any) -> Callable[[bytes], Any]:
+    return msgspec.msgpack.Decoder(list[kind]).decode
 
 
 def pieces_of(document: object, media_type: str) -> Iterator[bytes]:

@@ -13,8 +13,10 @@ from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from cli.main import app
+from raftbook.doors.fix.protocol import market
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls, client_context
+from raftbook.server.formats import slices
 from raftbook.vocabulary.commands import CancelAll, RevokeKey, SetStatus
 from raftbook.vocabulary.types import Number, Side, TradingStatus
 from tests.engine.script_commands import parse_command
@@ -22,6 +24,7 @@ from tests.support.certificates import files_of, make_certificates
 from tests.support.fix_text import has
 from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ACME, ALICES_READER, BOB, KEYS, config_with_keys
+from tests.support.large_reads import read_by_children
 from tests.support.memory_node import make_config
 
 BOOK = "35=V|262={}|263=1|264={}|267=3|269=0|269=1|269=2|146=1|55=ACME"
@@ -70,6 +73,41 @@ async def test_requests_and_their_answers():
         assert (has(first, "393=101|893=N|146=100"), has(last, "893=Y|146=1")) == (True, True)
         both = await client.ask("35=V|262=c|263=0|264=0|267=1|269=0|146=2|55=S1|55=S2")
         assert both == ["35=W|262=c|55=S1|268=0", "35=W|262=c|55=S2|268=0"]
+
+
+@pytest.mark.parametrize("largest_copy", [100, 0], ids=["by the loop", "by a child"])
+async def test_a_large_book_is_whole_and_comes_before_later_answers(monkeypatch, largest_copy):
+    read_by_children(monkeypatch)
+    monkeypatch.setattr(slices, "LARGEST_COPY", largest_copy)
+    monkeypatch.setattr(slices, "SLICE_BYTES", 50)
+    async with Venue() as venue:
+        client = await venue.log_on()
+        venue.node.execute(ACME._replace(symbol="EMPTY"))
+        for price in range(1, 21):
+            venue.order(Side.BUY, price, 5)
+        levels = "".join(f"|269=0|270={price}.00|271=5" for price in range(20, 0, -1))
+        once = "35=V|115=third|262=a|263=0|264=0|267=1|269=0|146=2|55=ACME|55=EMPTY"
+        assert await client.ask(once, BOOK.format("b", 0)) == [
+            f"35=W|128=third|262=a|55=ACME|268=20{levels}",
+            "35=W|128=third|262=a|55=EMPTY|268=0",
+            f"35=W|262=b|55=ACME|268=20{levels}",
+        ]
+        venue.order(Side.BUY, 21, 1)
+        assert await client.ask() == ["35=X|262=b|268=1|279=0|269=0|55=ACME|270=21.00|271=1"]
+
+
+async def test_a_subscription_cannot_cut_the_book_at_a_great_depth(monkeypatch):
+    monkeypatch.setattr(market, "MAX_CUT_DEPTH", 1)
+    async with Venue() as venue:
+        client, other = await venue.log_on(), await venue.log_on("bob")
+        await client.ask(BOOK.format("a", 2))
+        for price in (1, 2):
+            venue.order(Side.BUY, price, 5)
+            assert has(*await client.ask(), f"35=X|270={price}.00")
+        venue.order(Side.BUY, 3, 5)
+        assert has(*await client.ask(), f"35=5|58=ACME: {market.TOO_DEEP}")
+        assert has(*await other.ask(BOOK.format("a", 2)), "35=Y|281=5")
+        assert has(*await other.ask(BOOK.format("a", 2).replace("263=1", "263=0")), "35=W|268=2")
 
 
 async def test_a_contract_has_its_real_prices_and_leaves_the_list_when_it_ends():

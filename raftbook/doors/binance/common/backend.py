@@ -33,8 +33,8 @@ class Backend:
         submit: Submit | None = None,
         *,
         has_microseconds: bool,
-    ) -> bytes:
-        """The answer as JSON. Raises BinanceError or RaftbookError."""
+    ) -> list[bytes]:
+        """The answer as JSON, in pieces. Raises BinanceError or RaftbookError."""
         call = self.call(request, given, caller, signer)
         call.submit = submit
         document = await request.handle(call)

@@ -87,6 +87,9 @@ class InMicroseconds:
     def head(self, feed: Feed) -> int:
         return self._channel.head(feed)
 
+    def size(self, _: Feed) -> int:
+        return 0
+
     def snapshot(self, _: Feed) -> NoReturn:
         raise AssertionError("the channels of this API have messages after every position")
 

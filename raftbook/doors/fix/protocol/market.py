@@ -6,13 +6,15 @@ The channels here are those of the desk's delivery. They keep no state: the feed
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import astuple, dataclass
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftbook.doors.fix.protocol import kinds, tags
-from raftbook.doors.fix.protocol.codec import SOH, Field, Message, Outgoing, outgoing, written
+from raftbook.doors.fix.protocol.codec import SOH, Field, Message, Outgoing, encoded, outgoing, written
 from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.feed import Feed
+from raftbook.feed.channels import OwnFormat
 from raftbook.feed.netting import quantities_before, side_and_price
 from raftbook.feed.symbol_feed import FeedUpdate
 from raftbook.json_format import decimal_text
@@ -24,6 +26,12 @@ MAX_FULL_REFRESH_DEPTH: Final = 100
 ENTRIES_A_MESSAGE: Final = 1_000
 """A longer incremental refresh is split."""
 INSTRUMENTS_A_MESSAGE: Final = 100
+MAX_CUT_DEPTH: Final = 5_000
+"""A subscription to a part of the book has at most so many levels, since each update looks at all of them."""
+TOO_DEEP: Final = (
+    f"the book has more levels than MarketDepth (264); subscribe with at most {MAX_CUT_DEPTH}, or with 0 for all"
+)
+_ENTRIES_A_PIECE: Final = 100
 
 # The values of MDEntryType (269).
 _BID: Final = "0"
@@ -100,6 +108,14 @@ def _packed(message: Outgoing) -> bytes:
     return f"{message.kind}{message.body}{SOH}".encode("latin-1")
 
 
+def unpacked_long(pieces: Sequence[bytes], route: str = "") -> Outgoing:
+    """The one message that is in these pieces. `route` has fields for its header."""
+    texts = [piece.decode("latin-1") for piece in pieces if piece]
+    kind, texts[0] = texts[0][0], route + texts[0][1:]
+    texts[-1] = texts[-1][:-1]
+    return Outgoing(kind, "".join(texts))
+
+
 def unpacked(data: bytes) -> list[Outgoing]:
     """The messages in what the channels have made."""
     return [Outgoing(text[0], text[1:] + SOH) for text in data.decode("latin-1").split(2 * SOH)[:-1]]
@@ -108,7 +124,8 @@ def unpacked(data: bytes) -> list[Outgoing]:
 # --- Books and trades ------------------------------------------------------------------------------------------------
 
 
-class BookChannel(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class BookChannel(OwnFormat):
     """One symbol of a MarketDataRequest. A `depth` of 0 is the whole book.
 
     If the feed no longer has all updates, a new snapshot repairs the book. Nothing repairs missed trades, so their
@@ -123,29 +140,39 @@ class BookChannel(NamedTuple):
 
     @property
     def key(self) -> tuple[str, ...]:
-        return (kinds.MARKET_DATA_REQUEST, *map(str, self))
+        return (kinds.MARKET_DATA_REQUEST, *map(str, astuple(self)))
 
     def head(self, feed: Feed) -> int:
         return feed.sequence(self.symbol)
 
-    def snapshot(self, feed: Feed) -> bytes:
-        return _packed(self.full_refresh(feed))
+    def size(self, feed: Feed) -> int:
+        return sum(min(len(side.levels), self.depth or len(side.levels)) for _, side in self._sides(feed))
 
-    def full_refresh(self, feed: Feed) -> Outgoing:
+    def is_too_deep(self, feed: Feed) -> bool:
+        """Whether it cannot be subscribed to. See MAX_CUT_DEPTH."""
+        return any(MAX_CUT_DEPTH < self.depth < len(side.levels) for _, side in self._sides(feed))
+
+    def snapshot(self, feed: Feed) -> Iterator[bytes]:
+        """A full refresh, as `_packed` would make it, in pieces."""
         instrument = feed.exchange.instruments[self.symbol]
-        entries = [
-            written([(tags.MD_ENTRY_TYPE, entry_type), *_amounts(price, quantity, instrument)])
-            for entry_type, side in self._sides(feed)
-            for price, quantity in side.depth(self.depth or None)
-        ]
-        start = (tags.MD_REQ_ID, self.request_id), (tags.SYMBOL, self.symbol), (tags.NO_MD_ENTRIES, len(entries))
-        return Outgoing(kinds.MARKET_DATA_SNAPSHOT, written(start) + "".join(entries))
+        levels = [(kind, *level) for kind, side in self._sides(feed) for level in side.depth(self.depth or None)]
+        start = (tags.MD_REQ_ID, self.request_id), (tags.SYMBOL, self.symbol), (tags.NO_MD_ENTRIES, len(levels))
+        yield encoded(kinds.MARKET_DATA_SNAPSHOT + written(start))
+        for first in range(0, len(levels), _ENTRIES_A_PIECE):
+            entries = [
+                written([(tags.MD_ENTRY_TYPE, kind), *_amounts(price, quantity, instrument)])
+                for kind, price, quantity in levels[first : first + _ENTRIES_A_PIECE]
+            ]
+            yield encoded("".join(entries))
+        yield encoded(SOH)
 
     def messages_after(self, feed: Feed, position: int, /) -> list[bytes] | None:
         updates = feed.updates_after(self.symbol, position)
         if updates is None:
             text = f"this node has missed trades of {self.symbol}; log on and subscribe again"
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, text)))] if _TRADE in self.entry_types else None
+        if self.is_too_deep(feed):
+            return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, f"{self.symbol}: {TOO_DEEP}")))]
         instrument = feed.exchange.instruments[self.symbol]
         entries = [*self._trades(updates, instrument)] if _TRADE in self.entry_types else []
         before = quantities_before(held.touched.changes for held in updates) if self._sides(feed) else {}
@@ -155,7 +182,7 @@ class BookChannel(NamedTuple):
             for action, price, quantity in _changes(side, before, self.depth)
         ]
         if self.is_full_refresh:
-            return [*self._incremental(entries), *([self.snapshot(feed)] if changes else [])]
+            return [*self._incremental(entries), *([b"".join(self.snapshot(feed))] if changes else [])]
         # Levels go first, so that the client's book is never deeper than it asked for.
         for action, entry_type, price, quantity in sorted(changes, key=lambda change: change[0] != _DELETE):
             entries.append(self._entry(action, entry_type, None, _amounts(price, quantity, instrument)))
@@ -195,7 +222,9 @@ def _changes(side: BookSide, before: Mapping[int, int], depth: int) -> Iterator[
     """
     levels = ((*side_and_price(key), quantity) for key, quantity in before.items())
     old: dict[int, int] = {price * side.sign: quantity for of_side, price, quantity in levels if of_side == side.side}
-    if old and 0 < depth < len(side.levels) + len(old):
+    level_count = len(side.levels)
+    old_level_count = level_count + sum((quantity > 0) - (rank in side.levels) for rank, quantity in old.items())
+    if old and 0 < depth < max(level_count, old_level_count):
         # Each changed level can have pushed one other level out of the depth.
         new = {level.rank: level.quantity for level in side.best_levels(depth + len(old))}
         old = dict(sorted(level for level in (new | old).items() if level[1])[:depth])
@@ -233,7 +262,8 @@ def book_channels(message: Message) -> list[BookChannel]:
 # --- Instruments -----------------------------------------------------------------------------------------------------
 
 
-class StatusChannel(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class StatusChannel(OwnFormat):
     """A SecurityStatusRequest."""
 
     request_id: str
@@ -246,8 +276,11 @@ class StatusChannel(NamedTuple):
     def head(self, feed: Feed) -> int:
         return feed.sequence(self.symbol)
 
-    def snapshot(self, feed: Feed) -> bytes:
-        return _packed(self.status(feed))
+    def size(self, _: Feed) -> int:
+        return 0
+
+    def snapshot(self, feed: Feed) -> Iterator[bytes]:
+        yield _packed(self.status(feed))
 
     def status(self, feed: Feed) -> Outgoing:
         """Also for an unknown symbol."""

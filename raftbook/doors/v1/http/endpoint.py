@@ -28,6 +28,7 @@ from raftbook.security.join_tokens import PREFIX as JOIN_PREFIX
 from raftbook.server.formats.bodies import has_body
 from raftbook.server.formats.media_types import CBOR, JSON, accepted_media_type
 from raftbook.server.formats.problems import LOG_INDEX_HEADER, malformed
+from raftbook.server.formats.responses import response_of
 from raftbook.vocabulary.types import Role
 
 MANY: Final = "commands"
@@ -157,7 +158,7 @@ async def _response(request: Request, answer: Answer, media_type: str) -> Respon
     if answer.log_index is not None:
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
     body = await desk_of(request.scope).encoded(caller_of(request.scope), answer.document, media_type)
-    return Response(body, status_code=answer.status, media_type=media_type, headers=headers)
+    return response_of(body, answer.status, media_type, headers)
 
 
 class Handlers:

@@ -45,9 +45,9 @@ class SigningHandlers(Handlers):
         await settle_read(self._desk, query)
         return self._voters()
 
-    def sign(self, text: str) -> Response:
-        """Returns the answer with this node's signature of `text`."""
-        headers = {LOG_INDEX_HEADER: str(self._reads.state.index)}
+    def sign(self, text: str, log_index: int | None = None) -> Response:
+        """Returns the answer with this node's signature of `text`, which is of `log_index` or of the present."""
+        headers = {LOG_INDEX_HEADER: str(self._reads.state.index if log_index is None else log_index)}
         return Response(self._service.signer.sign(text).format(), media_type=TEXT, headers=headers)
 
     def _voters(self) -> Voters:

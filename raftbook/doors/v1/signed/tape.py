@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64encode
+from collections.abc import Iterator
 from typing import Final
 
 from starlette.requests import Request
@@ -16,7 +17,7 @@ from raftbook.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
 from raftbook.notary.checkpoints import checkpoint_text, digest_text
 from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
-from raftbook.tape.records import encode_books
+from raftbook.tape.records import encode_books, size_of_books
 
 HASHES_PER_PAGE: Final = 4_096
 _HASHES_AN_ORDER: Final = 50
@@ -54,11 +55,19 @@ class TapeHandlers(SigningHandlers):
         if query["hashes_from"] is not None:
             work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER
         if query["books"] in TRUE:
-            work += sum(book.bids.order_count + book.asks.order_count for book in state.exchange.books.values())
-        async with self._desk.reading(caller_of(request.scope), work):
-            return self.sign(self._text(voters.cluster_id, query))
+            work += size_of_books(state.exchange)
+        cluster_id, log_index = voters.cluster_id, 0
 
-    def _text(self, cluster_id: str, query: Query) -> str:
+        def begin() -> Iterator[bytes]:
+            nonlocal log_index
+            log_index = self._reads.state.index
+            return self._text(cluster_id, query)
+
+        text = b"".join(await self._desk.slices.pieces(caller_of(request.scope).name, work, begin)).decode()
+        return self.sign(text, log_index)
+
+    def _text(self, cluster_id: str, query: Query) -> Iterator[bytes]:
+        """Raises its problems at once, and makes the digests when the text is asked for."""
         state, blocks = self._reads.state, self._reads.state.blocks
         newest = blocks.tree.size
         size = newest if query["size"] is None else query["size"]
@@ -70,11 +79,18 @@ class TapeHandlers(SigningHandlers):
         extensions: dict[str, object] = {}
         if "nonce" in query:
             extensions |= {"nonce": query["nonce"], "read": "old" if "size" in query else query["consistency"]}
-        if (first := query["hashes_from"]) is not None:
-            extensions |= {"hashes_from": first, "hashes": digest_text(_hashes(blocks, first, size))}
-        if query["books"] in TRUE:
-            extensions |= {"log_index": state.index, "books": digest_text(blocks.place + encode_books(state.exchange))}
-        return checkpoint_text(cluster_id, size, tree.root, **extensions)
+        first = query["hashes_from"]
+        if first is not None:
+            _hashes(blocks, first, first)
+
+        def write() -> Iterator[bytes]:
+            if first is not None:
+                extensions.update(hashes_from=first, hashes=digest_text(_hashes(blocks, first, size)))
+            if query["books"] in TRUE:
+                extensions.update(log_index=state.index, books=digest_text(blocks.place + encode_books(state.exchange)))
+            yield checkpoint_text(cluster_id, size, tree.root, **extensions).encode()
+
+        return write()
 
     @read_endpoint(
         "/v1/tape/blocks",

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftbook.desk.feeds import delivery as stream_delivery
+from raftbook.server.formats import slices
 from tests.support.feed_followers import Level3Follower
+from tests.support.large_reads import read_by_children
 from tests.support.sample_orders import order
 from tests.support.stream_client import open_stream
 
@@ -13,10 +15,12 @@ DEEP_BOOK = {"channel": "l3", "symbol": "ACME"}
 ORDER_COUNT = 757
 
 
-@pytest.fixture
-async def deep_market(market, monkeypatch):
+@pytest.fixture(params=["by the loop", "by a child"])
+async def deep_market(market, monkeypatch, request):
     """A few orders of a snapshot take a whole slice."""
-    monkeypatch.setattr(stream_delivery, "SLICE_S", 0.0)
+    monkeypatch.setattr(slices, "SLICE_BYTES", 200)
+    if request.param == "by a child":
+        read_by_children(monkeypatch, slices.SMALL_READING)
     for first in range(0, ORDER_COUNT, 500):
         numbers = range(first, min(first + 500, ORDER_COUNT))
         await market.enter(*(order(f"d{number}", price=f"{50 + number % 40}.00") for number in numbers))

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.feed import symbol_feed
+from raftbook.desk.feeds import delivery
 from raftbook.json_format import command_from_fields
+from raftbook.server.formats import slices
 from tests.support.feed_followers import BookFollower
 from tests.support.memory_node import FOUNDED_AT
 from tests.support.sample_orders import ACME, order, sell
@@ -221,20 +222,18 @@ async def test_more_accounts_to_cancel_for_than_a_connection_may_have():
 
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_who_resumes_far_behind_where_nobody_listened_is_told_all_of_it_by_and_by(market, monkeypatch, leaves):
-    steps, make_updates_after = [], symbol_feed.SymbolFeed.make_updates_after
-
-    def step(feed, sequence: int) -> bool:
-        steps.append(make_updates_after(feed, sequence))
-        return steps[-1]
-
-    monkeypatch.setattr(symbol_feed.SymbolFeed, "make_updates_after", step)
-    monkeypatch.setattr(symbol_feed, "EVENTS_A_STEP", 1)
+    steps, step_after = [], delivery.Group.step_after
+    monkeypatch.setattr(delivery.Group, "step_after", lambda *of: steps.append(of) or step_after(*of))
+    monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
+    monkeypatch.setattr(slices, "SMALL_READING", slices.TINY_READING)
     for first in range(0, 50, 10):
         await market.enter(*(order(f"f{number}", time_in_force="ioc") for number in range(first, first + 10)))
     async with open_stream(market.url) as client:
         await client.say("subscribe", **SUBSCRIPTION, from_sequence=10)
         if leaves:
-            assert (await client.ask("unsubscribe", **SUBSCRIPTION))["type"] == "unsubscribed"
+            await client.say("unsubscribe", **SUBSCRIPTION)
+            while (await client.hear())["type"] != "unsubscribed":
+                pass
             await client.say("subscribe", **SUBSCRIPTION, from_sequence=10)
         await market.enter(order("late"))
         last = 10
@@ -242,4 +241,4 @@ async def test_who_resumes_far_behind_where_nobody_listened_is_told_all_of_it_by
             update = await client.hear()
             assert update.get("first_sequence", update["sequence"]) == last + 1
             last = update["sequence"]
-    assert steps.count(False) > 2
+    assert len(steps) > 2
