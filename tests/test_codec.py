@@ -760,7 +760,7 @@ def split_in_general(raw):
 @pytest.mark.parametrize(
     "raw",
     [
-        cbor2.dumps([2, 0, []]),
+        cbor2.dumps([3, 0, []]),
         cbor2.dumps([True, 0, []]),
         cbor2.dumps([1, -1, []]),
         cbor2.dumps([1, 2**63, []]),

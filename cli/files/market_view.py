@@ -196,6 +196,7 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
             registry.closed.add(order)
             continue
         registry.add(order)
+        registry.add_to_group(order, NONE)
         if order_id not in shown:
             _let_wait(order, own[order_id], exchange.books[order.symbol])
 

@@ -80,7 +80,7 @@ class Matcher:
         exchange = self.exchange
         executions = execute(exchange, command, timestamp=timestamp)
         assert any(execution.origin == ORIGIN and execution.events for execution in executions), "every one is answered"
-        while exchange.timetable.unpaid:
+        while exchange.has_unfinished_work:
             executions += execute(exchange)
         return self._events(executions)
 

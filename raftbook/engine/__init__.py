@@ -30,6 +30,7 @@ Each file imports only files that stand below it:
     sessions/session.py         one session: its connection, and the names of its orders
     sessions/outbox.py          its latest reports, and the outgoing numbers that they had
 
+    trading/mass_endings.py     ends many orders, over several entries if need be
     trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
     trading/auction.py          the one price for a whole gathered book, and the trades at it
     trading/triggers.py         stops and exits: they wait for their turn, and run as arriving orders
@@ -50,8 +51,8 @@ Each file imports only files that stand below it:
     state/expiry.py             which orders end at which moment of log time
     state/order_book.py         sides of price levels: O(1) to add, cancel and find the best
     state/trail.py              the stops that trail, by their best price
-    state/ranks.py              the order of the levels of a side
-    state/order.py              one order, its list, the queue at its price, and its account
+    state/order.py              one order, its list, the queue at its price, its group, and its account
+    state/level_tree.py         the order of the levels of a side, and the sums of their quantities
     state/recorder.py           the changes of queues for the feeds, and the records of the tape
 
     instrument/calendar.py      a schedule as local time and phases

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 
 def settle(state: State, command: Settle) -> None:
-    """O(live orders of the contract)."""
     book = state.books.get(command.symbol)
     if book is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
@@ -60,10 +59,10 @@ def settlement_price(book: OrderBook, entered: Number) -> int | Refusal:
 
 
 def pay_holders(state: State) -> None:
-    """As many as one entry may pay."""
+    """As many as one entry may pay. A contract waits until its last order has ended, since that holds money."""
     unpaid = state.timetable.unpaid
     left = PAYOUTS_PER_ENTRY
-    while unpaid and left > 0:
+    while unpaid and left > 0 and unpaid[0].is_empty:
         listing = unpaid[0].listing
         contract = listing.contract
         assert contract is not None

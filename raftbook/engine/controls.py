@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raftbook.engine.order_commands import end_orders
-from raftbook.vocabulary.codes import ACCOUNT_CHANGED, BLOCKED, CANCELED
+from raftbook.engine.trading.mass_endings import cancel_groups
+from raftbook.vocabulary.codes import ACCOUNT_CHANGED, BLOCKED
 from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, Reason
 
 if TYPE_CHECKING:
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 
 def set_account_status(state: State, command: SetAccountStatus) -> None:
-    """O(the account's live orders)."""
     if command.status == BLOCKED:
         _cancel_orders(state, command.account, Reason.ACCOUNT_BLOCKED)
     _change(state, state.account_record(command.account)._replace(status=command.status))
@@ -41,7 +40,7 @@ def cancel_due_accounts(state: State, time: int) -> None:
 
 
 def _cancel_orders(state: State, account: str, reason: Reason) -> None:
-    end_orders(state, state.registry.open_orders(account), CANCELED, reason)
+    cancel_groups(state, state.registry.groups_of(account, None), reason)
 
 
 def _change(state: State, record: AccountRecord) -> None:

@@ -6,9 +6,9 @@ is one that raises the feature level beyond what this release knows. An Assertio
 
 A program that uses the engine as a library can also make plain calls, such as `limit`. Each is an entry of one command.
 
-Schedules take their steps and orders expire before the first command of the entry is executed. Settled contracts are
-paid after the last. The indications of auctions come at the end: all commands of an entry have the same log time, so an
-auction has one indication for it.
+Schedules take their steps, orders expire, and unfinished work goes on before the first command is executed. Settled
+contracts are paid after the last. The indications of auctions come at the end: all commands of an entry have the same
+log time, so an auction has one indication for it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.invariants import check_state
 from raftbook.engine.list_commands import judge_list, new_list, requests_of
 from raftbook.engine.nodes import add_node, promote_node, remove_node
-from raftbook.engine.order_commands import cancel_all, cancel_order, end_orders, judge_order, new_order, replace_order
+from raftbook.engine.order_commands import cancel_all, cancel_order, judge_order, new_order, replace_order
 from raftbook.engine.plain_calls import (
     Name,
     instrument_command,
@@ -46,6 +46,8 @@ from raftbook.engine.snapshot import restore_into, take_snapshot
 from raftbook.engine.state.order import Order, Terms
 from raftbook.engine.state.state import State
 from raftbook.engine.trading.auction import indication
+from raftbook.engine.trading.mass_endings import cancel_left_over, expire_orders
+from raftbook.engine.trading.triggers import run_books_behind
 from raftbook.engine.trading_status import add_instrument, clear_book, set_fees, set_limits, set_status, uncross_auction
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary import decode_command, encode_command
@@ -54,7 +56,6 @@ from raftbook.vocabulary.codes import (
     AUCTION,
     CANCEL_ORDER,
     COMMAND_REJECTED,
-    EXPIRED,
     INDICATIVE_CHANGED,
     LEVEL_RAISED,
     LIMIT,
@@ -83,6 +84,7 @@ from raftbook.vocabulary.commands import (
     Command,
     CreateKey,
     Deposit,
+    DivisibleEntry,
     LoggedCommand,
     Malformed,
     NewList,
@@ -203,7 +205,7 @@ class Exchange(State):
     `feature_level` is the level to begin with. The log can raise it. `sessions` are those of FIX.
     """
 
-    __slots__ = ("sessions",)
+    __slots__ = ("_is_cut", "_is_divisible", "sessions")
 
     def __init__(
         self, *, closed_orders_kept: int = CLOSED_ORDERS_KEPT, most_keys: int = MOST_KEYS, feature_level: int = 1
@@ -211,6 +213,8 @@ class Exchange(State):
         assert 1 <= feature_level <= NEWEST_LEVEL, f"this release knows the feature levels 1 to {NEWEST_LEVEL}"
         super().__init__(closed_orders_kept, most_keys, feature_level)
         self.sessions = Sessions()
+        self._is_divisible = False
+        self._is_cut = False
 
     # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. A contract's
     # prices count from its floor. An argument that no node would take raises TypeError or ValueError, and nothing
@@ -318,15 +322,21 @@ class Exchange(State):
     def execute_entry(self, log_index: SupportsIndex, entry: Entry) -> EntryResult:
         """As `apply`, but executions are made only for whoever asks the result for them."""
         entry = converted_entry(entry)
-        self._warn_of_gaps(entry)
-        self._begin(index(log_index), entry.timestamp)
+        is_divisible = isinstance(entry, DivisibleEntry)
+        if not is_divisible:
+            self._warn_of_gaps(entry)
+        self._begin(index(log_index), entry.timestamp, is_divisible)
         for run in entry.runs:
             executed = self.watermarks.get(run.origin, 0)
             first_new = executed + 1 - run.first_sequence
             if 0 <= first_new < len(run.commands):
+                count = 0
                 for command in run.commands[first_new:]:
+                    if self._must_cut():
+                        break
                     self.journal.end_command(self._execute_logged(command))
-                self._end_run(run.origin, executed, len(run.commands) - first_new)
+                    count += 1
+                self._end_run(run.origin, executed, count)
         return self._conclude()
 
     def _warn_of_gaps(self, entry: Entry) -> None:
@@ -352,25 +362,34 @@ class Exchange(State):
         entry = read_entry(raw_entry)
         if entry is None:
             return EntryResult(log_index, self.time)
-        self._begin(log_index, entry.timestamp)
+        self._begin(log_index, entry.timestamp, entry.is_divisible)
         for run in entry.runs:
             executed: i64 = self.watermarks.get(run.origin, 0)
             first_new = executed + 1 - run.first_sequence
             if 0 <= first_new < len(run.ends):
-                self._execute_commands(raw_entry, run, first_new)
-                self._end_run(run.origin, executed, len(run.ends) - first_new)
+                self._end_run(run.origin, executed, self._execute_commands(raw_entry, run, first_new))
         return self._conclude()
 
-    def _begin(self, log_index: i64, timestamp: i64) -> None:
+    def _begin(self, log_index: i64, timestamp: i64, is_divisible: bool) -> None:
         self.journal.begin(log_index, timestamp)
+        self.registry.looks = 0
+        self._is_divisible, self._is_cut = is_divisible, False
         if self._expire():
             self._end_without_command()
+
+    def _must_cut(self) -> bool:
+        """Whether the entry leaves out the next command, and all after it."""
+        if self._is_divisible and (
+            self.journal.event_count >= self.most_entry_events or self.registry.looks >= self.most_entry_looks
+        ):
+            self._is_cut = True
+        return self._is_cut
 
     def _expire(self) -> bool:
         """Do what has become due, and say whether that had an event. O(log live orders) for each order that ends."""
         journal = self.journal
         if self.refused_orders.accounts:
-            self.refused_orders.forget_expired(journal.time)
+            self.refused_orders.forget_expired(journal.time, journal.room)
         next_expiry = self.next_expiry
         if next_expiry is None or next_expiry > journal.time:
             return False
@@ -381,16 +400,19 @@ class Exchange(State):
             run_step(self, step)
             journal.set_time(now)
         self._end_orders_due(now)
+        run_books_behind(self.registry, journal)
+        cancel_left_over(self)
         forget_idle_sessions(self, self.sessions)
         return journal.event_count > 0
 
     def _end_orders_due(self, time: int) -> None:
-        end_orders(self, self.registry.expiries.due(time), EXPIRED, Reason.EXPIRED)
+        expire_orders(self, time)
         cancel_due_accounts(self, time)
 
     def _end_run(self, origin: str, executed_before: i64, count: i64) -> None:
-        self.journal.end_run(origin, executed_before + 1, count)
-        self.watermarks[origin] = executed_before + count
+        if count > 0:
+            self.journal.end_run(origin, executed_before + 1, count)
+            self.watermarks[origin] = executed_before + count
 
     def _end_without_command(self) -> None:
         self.journal.end_command(None)
@@ -400,7 +422,9 @@ class Exchange(State):
         if (self.timetable.is_used or self.journal.auctions) and self._after_commands():
             self._end_without_command()
         self._drop_idle_accounts()
-        return self.journal.end()
+        result = self.journal.end()
+        result.is_cut = self._is_cut
+        return result
 
     def _drop_idle_accounts(self) -> None:
         registry = self.registry
@@ -419,7 +443,7 @@ class Exchange(State):
         return self.journal.event_count != before
 
     def _indicate(self) -> None:
-        """O(instruments that the entry has touched), and O(levels that would trade) for each auction that changed."""
+        """O(instruments that the entry has touched), and O(log² levels) for each auction that changed."""
         journal = self.journal
         changed = [
             book for book in journal.touched if book.phase == AUCTION and book.indicated_sequence != book.sequence
@@ -433,11 +457,15 @@ class Exchange(State):
                 journal.auction_event(INDICATIVE_CHANGED, book, latest)
             book.indicated_sequence = book.sequence
 
-    def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> None:
-        """Carry out the commands of a run, from number `first` on."""
+    def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> i64:
+        """Carry out the commands of a run, from number `first` on. Returns how many it has carried out."""
+        count: i64 = 0
         request, journal = self.request, self.journal
         at: i64 = run.ends[first - 1] if first else run.begin
         for end in run.ends[first:]:
+            if self._must_cut():
+                break
+            count += 1
             begin = at + HEAD_SIZES[raw[at]]
             at = end
             try:
@@ -449,6 +477,7 @@ class Exchange(State):
                 journal.end_command(None)
             else:
                 journal.end_command(self._execute(number))
+        return count
 
     def _execute_logged(self, command: LoggedCommand) -> Order | bytes | None:
         if not isinstance(command, SessionCommand):
@@ -510,16 +539,26 @@ class Exchange(State):
         return self.journal.time
 
     @property
+    def has_unfinished_work(self) -> bool:
+        """Whether the next entry goes on with orders that are ending, stops that are due, or holders to pay. O(1)."""
+        registry = self.registry
+        if registry.has_ending:
+            expiry = registry.expiries.next_time
+            if registry.ending_count > 0 or (expiry is not None and expiry <= self.journal.time):
+                return True
+        return len(self.journal.behind) > 0 or (self.timetable.is_used and len(self.timetable.unpaid) > 0)
+
+    @property
     def next_expiry(self) -> int | None:
         """When next something happens without a command (ns); None if nothing will. No entry is needed before. O(1).
 
-        An order expires, a `cancel_after` is due, a session is forgotten, a schedule takes a step, or holders are paid.
+        An order expires, a `cancel_after` is due, a session is forgotten, a schedule takes a step, or work goes on.
         """
+        if self.has_unfinished_work:
+            return self.journal.time
         next_expiry, timetable = self.registry.expiries.next_time, self.timetable
         if not self.cancel_times and self.sessions.forget_at is None and not timetable.is_used:
             return next_expiry
-        if timetable.unpaid:
-            return self.journal.time
         cancel_at = self.cancel_times[0][0] if self.cancel_times else None
         step_at = None if timetable.first is None else timetable.first.time
         times = [time for time in (next_expiry, cancel_at, self.sessions.forget_at, step_at) if time is not None]

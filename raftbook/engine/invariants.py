@@ -14,6 +14,7 @@ from raftbook.engine.money_invariants import broken, broken_by, check_money, req
 from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
+from raftbook.engine.state.level_tree import Branch
 from raftbook.engine.state.order import Order, Tail, entered_in, number_in
 from raftbook.engine.state.order_book import Ladder
 from raftbook.engine.state.refused_orders import content_of, first_order
@@ -58,6 +59,7 @@ from raftbook.vocabulary.types import (
     SPENT_INVITATIONS_LEVEL,
     TRANSFER_LIMIT_LEVEL,
     VENUE_LEVEL,
+    WORK_LEVEL,
     Number,
     Reason,
     Side,
@@ -67,7 +69,8 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import PriceLevel
+    from raftbook.engine.state.level_tree import Node
+    from raftbook.engine.state.order import OrderGroup, PriceLevel
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.refused_orders import RefusedOrdersOfAccount
     from raftbook.engine.state.registry import OrderRegistry
@@ -87,26 +90,22 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
         state.instruments == {symbol: book.instrument for symbol, book in state.books.items()},
         "every instrument has one book",
     )
-    limited = {
-        symbol: instrument.max_open_orders
-        for symbol, instrument in state.instruments.items()
-        if instrument.max_open_orders is not None
-    }
-    require(registry.limited_symbols == limited, "open orders are counted where an instrument limits them")
     for sequence in state.watermarks.values():
         require(sequence > 0, "an origin is known from its first executed submission on")
     net_quantity, expiring = _check_orders(state, trust_closed)
-    _check_registry(registry, state.feature_level)
+    _check_registry(registry)
     if not trust_closed:
         _check_closed_orders(registry)
     _check_refused_orders(state)
-    resting_count = 0
+    resting_count, behind = 0, state.journal.behind
+    require(state.feature_level >= WORK_LEVEL or not (behind or registry.has_ending), "unfinished work needs its level")
     for book in state.books.values():
-        resting_count += _check_book(book, registry)
+        resting_count += _check_book(book, registry, book.phase in (TRADING, AUCTION) and book.place not in behind)
     _check_bought_equals_sold(state, net_quantity)
     # Every order is listed by its account, the live ones among the open: `_check_registry` has seen to it.
     live_count = sum(len(account.open_orders) for account in registry.accounts.values())
     require(resting_count == live_count, "every live order waits in its book, and no other does")
+    _check_groups(state)
     auctions = {symbol: book for symbol, book in state.books.items() if book.phase == AUCTION}
     require(state.journal.auctions == auctions, "the auctions are the books in auction")
     _check_expiries(state, expiring)
@@ -340,10 +339,11 @@ def _check_expiries(state: State, expiring: list[Order]) -> None:
     require(len(expiries) == len(expiring), "the expiries are those of the live orders that expire")
     for order in expiring:
         require(order in expiries, f"order {order.order_id}: listed by its expiry")
-        require(order.expire_time > state.journal.time, f"order {order.order_id}: ended when its time had come")
+        is_in_time = order.expire_time > state.journal.time or state.registry.is_ending(order)
+        require(is_in_time, f"order {order.order_id}: ended when its time had come")
 
 
-def _check_registry(registry: OrderRegistry, feature_level: int) -> None:
+def _check_registry(registry: OrderRegistry) -> None:
     orders = registry.orders
     listed = 0
     for name, account in registry.accounts.items():
@@ -369,13 +369,6 @@ def _check_registry(registry: OrderRegistry, feature_level: int) -> None:
             if earlier is not None and _generation(earlier) >= number_in(order.tail, "generation"):
                 raise broken(f"account {name}: a client order id is unique among open and remembered orders")
         listed += len(account.open_orders)
-        counts: dict[str, int] = {}
-        for order in account.open_orders.values() if registry.limited_symbols else ():
-            if order.symbol in registry.limited_symbols:
-                counts[order.symbol] = counts.get(order.symbol, 0) + 1
-        require(account.open_counts == counts, f"account {name}: its live orders are counted where they are limited")
-        for symbol, count in counts.items() if feature_level < VENUE_LEVEL else ():  # Then a limit can be lowered.
-            require(count <= registry.limited_symbols[symbol], f"account {name}: no more live orders than allowed")
     require(
         listed + sum(map(len, registry.closed.by_account.values())) == len(orders),
         "every order is listed by its account",
@@ -384,6 +377,44 @@ def _check_registry(registry: OrderRegistry, feature_level: int) -> None:
         listed + sum(map(len, registry.closed.queues.values())) == len(orders),
         "every closed order waits to be forgotten, and nothing else",
     )
+
+
+def _check_groups(state: State) -> None:
+    registry = state.registry
+    ending_count = book_count = 0
+    for name, account in registry.accounts.items():
+        lasts: dict[OrderGroup, Order] = {}
+        counts: dict[OrderGroup, int] = {}
+        trailing: dict[str, int] = {}
+        for order in account.open_orders.values():
+            let_others_run()
+            group = order.group
+            if group is None or group.side != order.side or group.in_book is not account.in_books.get(order.symbol):
+                raise broken_by(order, "its group is of its account, instrument and side")
+            last = lasts.get(group)
+            if order.earlier is not last or (group.first if last is None else last.later) is not order:
+                raise broken_by(order, "its group is linked both ways, by order id")
+            lasts[group], counts[group] = order, counts.get(group, 0) + 1
+            if order.tail is not None and order.tail.trailing_percent != NONE:
+                trailing[order.symbol] = trailing.get(order.symbol, 0) + 1
+        in_books: dict[str, int] = {}
+        for group, count in counts.items():
+            is_listed = (group in group.in_book.groups) == (group.reason is None)
+            if group.count != count or group.last is not lasts[group] or not is_listed:
+                raise broken(f"account {name}: a group counts its orders, and is listed unless they are ending")
+            in_books[group.in_book.symbol] = in_books.get(group.in_book.symbol, 0) + count
+            ending_count += 0 if group.reason is None else count
+        for symbol, in_book in account.in_books.items():
+            book_count += 1
+            if (in_book.count, in_book.trailing_count) != (in_books.get(symbol, 0), trailing.get(symbol, 0)):
+                raise broken(f"account {name}: its live orders are counted in each instrument")
+            if registry.in_books[symbol].get(name) is not in_book or not (in_book.count or in_book is account.emptied):
+                raise broken(f"account {name}: an instrument knows its orders there, and forgets it without any")
+            most = state.instruments[symbol].max_open_orders
+            if most is not None and in_book.count > most and state.feature_level < VENUE_LEVEL:  # Then it can fall.
+                raise broken(f"account {name}: no more live orders than allowed")
+    require(book_count == sum(map(len, registry.in_books.values())), "an instrument knows no other accounts")
+    require(ending_count == registry.ending_count, "the orders that are ending are counted")
 
 
 def _check_closed_orders(registry: OrderRegistry) -> None:
@@ -456,7 +487,8 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
             f"{name}: found under its account, its client order id and its content",
         )
         require(content == content_of(content), f"{name}: the content is what copies have in common")
-        require(refused.not_after >= state.journal.time, f"{name}: forgotten when its time has passed")
+        may_stay = refused.not_after >= state.journal.time or state.feature_level >= WORK_LEVEL
+        require(may_stay, f"{name}: forgotten when its time has passed")
         require(refused_orders.by_expiry.get((refused.not_after, number)) is refused, f"{name}: listed by its expiry")
         orders = content.orders if isinstance(content, NewList) else (content,)
         has_generation = any(order.generation is not None for order in orders)
@@ -467,8 +499,8 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
         )
 
 
-def _check_book(book: OrderBook, registry: OrderRegistry) -> int:
-    """Returns how many orders wait in the book."""
+def _check_book(book: OrderBook, registry: OrderRegistry, has_looked: bool) -> int:
+    """Returns how many orders wait in the book. If it `has_looked`, its stops have seen the last trade."""
     require(book.sequence > 0, f"{book.symbol}: the first event is the instrument's own")
     is_floor = book.last_trade == 0 and book.listing.is_contract
     require(book.last_trade == NONE or book.last_trade > 0 or is_floor, f"{book.symbol}: the last price is positive")
@@ -499,12 +531,12 @@ def _check_book(book: OrderBook, registry: OrderRegistry) -> int:
         _check_stops(book, stops)
     for trail in (book.buy_trail, book.sell_trail):
         count += _check_level(book, trail.queue, f"{book.symbol} trailing", registry)
-        _check_trail(book, trail)
+        _check_trail(book, trail, has_looked)
     require([*book.inactive] == sorted(book.inactive), f"{book.symbol}: inactive orders are in order-id order")
     for order_id, order in book.inactive.items():
         is_known = registry.orders.get(order_id) is order and order.listing is book.listing
         require(is_known and order.status == INACTIVE, f"order {order_id}: it is registered, and inactive")
-    _check_status(book, gathered_ioc)
+    _check_status(book, gathered_ioc, has_looked)
     return count + len(book.inactive)
 
 
@@ -540,9 +572,8 @@ def _check_stops(book: OrderBook, stops: Ladder) -> None:
             require(stop.hidden_quantity == 0, f"order {stop.order_id}: an untriggered stop hides nothing")
 
 
-def _check_trail(book: OrderBook, trail: Trail) -> None:
+def _check_trail(book: OrderBook, trail: Trail, has_looked: bool) -> None:
     last_price: int = book.last_trade
-    has_looked = book.phase in (TRADING, AUCTION)
     for stop in trail.queue:
         let_others_run()
         if stop.status != UNTRIGGERED or not stop.is_trailing or book.trail_of(stop) is not trail or last_price == NONE:
@@ -552,7 +583,7 @@ def _check_trail(book: OrderBook, trail: Trail) -> None:
             raise broken_by(stop, "the last trade is between its best price and its trigger price")
 
 
-def _check_status(book: OrderBook, gathered_ioc: dict[int, Order]) -> None:
+def _check_status(book: OrderBook, gathered_ioc: dict[int, Order], has_looked: bool) -> None:
     """`gathered_ioc`: the orders of the book that have a price and wait only for the uncross."""
     bid, ask, last_price = book.bids.best, book.asks.best, book.last_trade
     require(gathered_ioc == book.until_uncross, f"{book.symbol}: ioc orders wait for an uncross only")
@@ -564,7 +595,7 @@ def _check_status(book: OrderBook, gathered_ioc: dict[int, Order]) -> None:
         require(
             bid is None or ask is None or bid.price < ask.price, f"{book.symbol}: the best bid is below the best ask"
         )
-    if last_price != NONE and book.phase in (TRADING, AUCTION):
+    if last_price != NONE and has_looked:
         for stops in (book.stops_above, book.stops_below):
             require(
                 stops.best is None or stops.best.rank > last_price * stops.sign,
@@ -572,29 +603,47 @@ def _check_status(book: OrderBook, gathered_ioc: dict[int, Order]) -> None:
             )
     for list_id, order_list in book.due_lists.items():
         is_inactive = all(order.status == INACTIVE for order in order_list.orders)
-        require(is_inactive and book.phase not in (TRADING, AUCTION), f"list {list_id}: it starts as soon as it can")
+        require(is_inactive and not has_looked, f"list {list_id}: it starts as soon as it can")
 
 
 def _check_ladder(book: OrderBook, ladder: Ladder, name: str, registry: OrderRegistry) -> int:
     """Returns how many orders wait in it."""
     count = 0
-    previous_rank: int | None = None
-    # First of all: where one is missing among the ranks, or too much, the levels cannot even be passed over.
-    require(list(ladder.ranks) == sorted(ladder.levels), f"{name}: the ranks are those of the levels")
+    better: PriceLevel | None = None
     for level in ladder.best_levels():
-        require(previous_rank is None or previous_rank < level.rank, f"{name}: levels are sorted by rank")
-        previous_rank = level.rank
+        require(better is None or better.rank < level.rank, f"{name}: levels are sorted by rank")
+        require(level.better is better, f"{name} {level.price}: the levels are linked both ways")
+        better = level
         require(level.rank == level.price * ladder.sign, f"{name} {level.price}: the rank is the signed price")
         require(ladder.levels.get(level.rank) is level, f"{name} {level.price}: a level is found under its price")
         require(level.head is not None, f"{name} {level.price}: no empty level remains")
         require(
-            type(ladder) is Ladder or level.quantity + level.hidden_quantity <= MAX_INTEGER,
+            type(ladder) is Ladder or level.total <= MAX_INTEGER,
             f"{name} {level.price}: what rests at one price fits 64 bits",
         )
         count += _check_level(book, level, f"{name} {level.price}", registry)
-    first = next(ladder.best_levels(), None)
-    require(ladder.best is first, f"{name}: the best level is the first")
+    in_tree: list[Node] = []
+    _check_branch(ladder.tree.root, name, in_tree)
+    is_whole = in_tree == list(ladder.best_levels()) and len(in_tree) == len(ladder.levels)
+    require(is_whole, f"{name}: the tree has all levels, from the best one on")
     return count
+
+
+def _check_branch(branch: Branch, name: str, levels: list[Node]) -> None:
+    """Adds the levels under it to `levels`."""
+    let_others_run()
+    total: int = 0
+    for place, child in enumerate(branch.children):
+        first = len(levels)
+        if isinstance(child, Branch):
+            _check_branch(child, name, levels)
+        else:
+            levels.append(child)
+        is_placed = len(levels) > first and (place == 0 or levels[first - 1].rank < child.rank <= levels[first].rank)
+        if child.parent is not branch or not is_placed:
+            raise broken(f"{name}: the tree finds each level by its rank")
+        total += child.total
+    require(total == branch.total, f"{name}: a branch of the tree has the total of its levels")
 
 
 def _check_level(book: OrderBook, level: PriceLevel, name: str, registry: OrderRegistry) -> int:
@@ -627,7 +676,7 @@ def _check_level(book: OrderBook, level: PriceLevel, name: str, registry: OrderR
         previous = order
         order = order.next
     require(level.tail is previous, f"{name}: the queue's tail is its last order")
-    sums = (level.quantity, level.hidden_quantity, level.order_count)
+    sums = (level.quantity, level.total - level.quantity, level.order_count)
     require(sums == (visible, hidden, count), f"{name}: the sums are those over its orders")
     return count
 
@@ -647,7 +696,8 @@ def _check_schedules(state: State) -> None:
         step, since = next_step(book, time), book.volatile_since
         require(state.timetable.steps.get(symbol) == step, f"{symbol}: the timetable has its next step")
         require(step is None or step.time > time, f"{symbol}: each step was taken when its time had come")
-        require(book.phase != ENDED or book.is_empty, f"{symbol}: an instrument that has ended has no orders")
+        is_open = book.phase != ENDED or not state.registry.groups_of(None, symbol)
+        require(is_open, f"{symbol}: an instrument that has ended has no orders")
         is_volatile = book.phase == AUCTION and since <= state.journal.time
         require(since == NONE or is_volatile, f"{symbol}: a volatility auction is an auction that has begun")
         require(book.halt is None or book.phase == HALTED, f"{symbol}: only a halted instrument remembers a halt")

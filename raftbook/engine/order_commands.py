@@ -25,6 +25,7 @@ from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.state.order import Order, Terms, number_in
 from raftbook.engine.state.refused_orders import content_of
 from raftbook.engine.trading.endings import end_order
+from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.engine.trading.matching import arrive
 from raftbook.engine.trading.settlement import refusal_in_contract, refusal_of_list
 from raftbook.engine.trading.triggers import await_trigger, run_due_orders, start
@@ -53,8 +54,6 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason, row_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from mypy_extensions import i64
 
     from raftbook.engine.state.order import OrderList
@@ -71,6 +70,8 @@ ID_STILL_LIVE: Final = Refusal(
     Reason.DUPLICATE_CLIENT_ORDER_ID,
     "the account's order of this client order id has not ended; cancel it, or use another id",
 )
+_LOOKS_OF_FORGETTING: Final = 100
+"""To forget a refusal takes as long as so many looks at a resting order."""
 _REQUESTED: Final = Reason.REQUESTED
 _SUBMISSION_EXPIRED: Final = Reason.SUBMISSION_EXPIRED
 _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER
@@ -140,11 +141,13 @@ def register(state: State, request: Request, book: OrderBook, terms: Terms) -> O
     registry = state.registry
     if state.refused_orders.accounts:
         generation = number_in(request.tail, "generation")
-        state.refused_orders.forget_id(request.account, request.client_order_id.decode(), generation)
+        forgotten = state.refused_orders.forget_id(request.account, request.client_order_id.decode(), generation)
+        registry.looks += _LOOKS_OF_FORGETTING * forgotten
     registry.last_order_id += 1
     account = registry.account(request.account) if request.known_account is None else request.known_account
     order = Order(registry.last_order_id, account, request, book.listing, terms)
     registry.add(order)
+    registry.add_to_group(order, registry.session_id)
     return order
 
 
@@ -182,6 +185,9 @@ def is_refused_again(state: State, kind: int, first: Request) -> bool:
     """
     under_id = state.refused_orders.under_id(first.account, first.client_order_id.decode())
     refused = None if under_id is None else under_id.get(_content(state))
+    if refused is not None and refused.not_after < state.journal.time:  # No entry had room to forget it.
+        state.refused_orders.forget(refused)
+        return False
     if refused is not None:
         state.refused_orders.prolong(refused, first.not_after)
         state.journal.refused_again(kind, state.request, refused.reason, refused.detail, book=first.book)
@@ -219,7 +225,7 @@ def cancel_order(state: State, request: Request) -> Order | bytes | None:
 
 
 def cancel_all(state: State, command: CancelAll) -> None:
-    """Cancel the account's live orders, in order-id order, each with its list. O(the account's live orders).
+    """Cancel the account's live orders, in order-id order, each with its list. O(the account's instruments).
 
     Orders stay where cancels are refused. If the command names such a symbol, or one that is unknown or has ended, it
     is refused (as FIX MsgType r does), so that nobody takes a misspelt symbol for an empty book.
@@ -233,22 +239,11 @@ def cancel_all(state: State, command: CancelAll) -> None:
         state.refuse(_reason_for(named.phase), None, named)
         return
     chosen = [
-        order
-        for order in state.registry.open_orders(command.account)
-        if (named is None or order.listing is named.listing)
-        and (command.side is None or order.side == command.side)
-        and not books[order.symbol].refuses_cancels
+        group
+        for group in state.registry.groups_of(command.account, command.symbol)
+        if (command.side is None or group.side == command.side) and not books[group.in_book.symbol].refuses_cancels
     ]
-    events_before = state.journal.event_count
-    end_orders(state, chosen, CANCELED, Reason.MASS_CANCEL)
-    state.journal.mass_canceled(command, state.journal.event_count - events_before)
-
-
-def end_orders(state: State, orders: Iterable[Order], status: i64, reason: Reason) -> None:
-    """End them one after the other. Some may end before their turn, with another order of their list."""
-    for order in orders:
-        if order.is_live:
-            end_order(order, status, reason, state.books[order.symbol], state.registry, state.journal)
+    state.journal.mass_canceled(command, cancel_groups(state, chosen, Reason.MASS_CANCEL))
 
 
 def replace_order(state: State, request: Request) -> Order | bytes | None:
@@ -264,6 +259,8 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
         return refuse_change(state, REPLACE_REJECTED, Reason.ACCOUNT_BLOCKED, known)
     if not isinstance(known, Order):
         return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known)
+    if state.registry.is_ending(known):
+        return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known, "the order has expired or was canceled")
     book = state.books[known.symbol]
     if book.phase not in (TRADING, AUCTION):
         return refuse_change(state, REPLACE_REJECTED, _reason_for(book.phase), known)
@@ -339,9 +336,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
     elif order.level is not None:
         order.level.reduce(order, lower_by)
     if terms.expire_time != order.expire_time:
-        state.registry.expiries.discard(order)
-        order.expire_time = terms.expire_time
-        state.registry.expiries.add(order)
+        state.registry.expiries.move(order, terms.expire_time)
     order.price = terms.price
     order.quantity = terms.quantity
     order.stop_price = terms.stop_price

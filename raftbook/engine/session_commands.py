@@ -12,7 +12,6 @@ from raftbook.engine.list_commands import new_list, requests_of
 from raftbook.engine.order_commands import (
     cancel_all,
     cancel_order,
-    end_orders,
     new_order,
     order_of_same_generation,
     refuse_change,
@@ -20,11 +19,11 @@ from raftbook.engine.order_commands import (
 )
 from raftbook.engine.sessions.table import forget_time
 from raftbook.engine.state.order import Order
+from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.codes import (
     CANCEL_ORDER,
     CANCEL_REJECTED,
-    CANCELED,
     COMMAND_REJECTED,
     LIST_REJECTED,
     NEW_ORDER,
@@ -203,7 +202,7 @@ def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
 def _end_connection(
     state: State, sessions: Sessions, session: Session, next_outgoing: int | None, is_orderly: bool
 ) -> None:
-    """Without `next_outgoing`, the node may have sent all that its last mark allows. O(the account's live orders)."""
+    """Without `next_outgoing`, the node may have sent all that its last mark allows."""
     session.outbox.mark(next_outgoing or session.outbox.limit, False)
     session.connection += 1
     session.connected_at = None
@@ -211,9 +210,8 @@ def _end_connection(
     session.ended_orderly = is_orderly
     if session.cancel_on_disconnect:
         session.cancel_on_disconnect = False
-        of_account = state.registry.open_orders(session.account)
-        own = [order for order in of_account if sessions.owners.get(order.order_id) is session]
-        end_orders(state, own, CANCELED, Reason.DISCONNECTED)
+        of_account = state.registry.groups_of(session.account, None)
+        cancel_groups(state, [own for own in of_account if own.session_id == session.session_id], Reason.DISCONNECTED)
     sessions.note_idleness(state.journal, session)
 
 
@@ -236,8 +234,10 @@ def _request(state: State, sessions: Sessions, command: RequestOfSession) -> Ord
         return None
     session.next_incoming = next_incoming
     sessions.asker = session
+    state.registry.session_id = session.session_id
     named = _carry_out(state, sessions, session, command)
     sessions.asker = None
+    state.registry.session_id = NONE
     sessions.to_rename = NONE
     return named
 

@@ -23,7 +23,7 @@ from raftbook.engine.invariants import check_state
 from raftbook.engine.schedules import fault_of_schedule, keep_schedule, plan
 from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
-from raftbook.engine.state.order import OrderList, OrderRequest, number_in, order_of
+from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of
 from raftbook.engine.state.refused_orders import first_order
 from raftbook.engine.trading.limits import fault_of_range
 from raftbook.engine.trading.matching import waits_for_uncross
@@ -49,13 +49,13 @@ from raftbook.vocabulary.snapshot_rows import (
     write_row,
 )
 from raftbook.vocabulary.turns import let_others_run
-from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL, Number, row_of
+from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL, Number, Reason, row_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raftbook.engine.sessions.table import Sessions
-    from raftbook.engine.state.order import Order
+    from raftbook.engine.state.order import OrderGroup
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.refused_orders import RefusedOrder
     from raftbook.engine.state.registry import OrderRegistry
@@ -69,6 +69,8 @@ _SIDE: Final = OrderRow.__struct_fields__.index("side")
 _FILLED_QUANTITY: Final = OrderRow.__struct_fields__.index("filled_quantity")
 _TAIL: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 _RANGE_BITS: Final = 12
+_AS_SESSION: Final = {reason: NONE - 1 - place for place, reason in enumerate(Reason)}
+"""Numbers that no session has."""
 
 _VERSION_WITHOUT_KEYS: Final = 2
 _ABOVE_LEVEL: Final = 2
@@ -100,7 +102,10 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         journal.last_trade_id,
         closed.kept,
         [[origin, sequence] for origin, sequence in sorted(state.watermarks.items())],
-        [_book_to_list(book, known_net_quantity[book.symbol], turns.get(book.symbol)) for book in state.books.values()],
+        [
+            _book_to_list(state, book, known_net_quantity[book.symbol], turns.get(book.symbol))
+            for book in state.books.values()
+        ],
         closed_rows,
         [_refused_order_to_list(refused) for refused in state.refused_orders],
         plain((keys.most_keys, [*keys.records.values()])) if has_keys else None,
@@ -112,7 +117,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     return write_row(ExchangeRow, values)
 
 
-def _book_to_list(book: OrderBook, known_net_quantity: int, turn: int | None) -> list[PlainValue]:
+def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: int | None) -> list[PlainValue]:
     """`known_net_quantity` is what the closed orders in the snapshot had bought minus what they had sold."""
     closed_net_quantity: int = book.listing.closed_net_quantity  # Compiled, its own type holds only 64 bits.
     stops = book.stops()
@@ -132,7 +137,7 @@ def _book_to_list(book: OrderBook, known_net_quantity: int, turn: int | None) ->
         [*book.due_lists],
         [[stop.order_id, book.trail_of(stop).best_price(stop)] for stop in stops if stop.is_trailing],
     ]
-    venue = _venue_of(book, turn)
+    venue = _venue_of(book, turn, _unfinished_of(state, book))
     if venue != _NO_VENUE:
         later.append(venue)
     return values + later if any(later) else values
@@ -141,18 +146,31 @@ def _book_to_list(book: OrderBook, known_net_quantity: int, turn: int | None) ->
 _NO_VENUE: Final[list[PlainValue]] = [None, None, None, None, []]
 
 
-def _venue_of(book: OrderBook, turn: int | None) -> list[PlainValue]:
+def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
+    """The last field of a VenueRow."""
+    ending: list[PlainValue] = [
+        [order.order_id, order.group.reason.value]
+        for order in (book.live_orders() if state.registry.ending_count > 0 else [])
+        if order.group is not None and order.group.reason is not None
+    ]
+    is_behind = book.place in state.journal.behind
+    return [is_behind, ending] if is_behind or ending else None
+
+
+def _venue_of(book: OrderBook, turn: int | None, unfinished: PlainValue) -> list[PlainValue]:
     """The fields of a VenueRow."""
     contract = book.listing.contract
     holders = () if contract is None else contract.holders
-    return [
+    fields: list[PlainValue] = [
         None if book.calendar is None else plain(book.calendar.schedule),
         or_none(book.volatile_since),
         None if contract is None else contract.settlement_price,
         turn,
         [[position.account, position.quantity, position.paid] for position in holders],
-        *([] if book.halt is None else [plain(book.halt)]),
+        None if book.halt is None else plain(book.halt),
+        unfinished,
     ]
+    return without_unset(fields, len(_NO_VENUE))
 
 
 def _refused_order_to_list(refused: RefusedOrder) -> list[PlainValue]:
@@ -244,6 +262,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         _restore_refused_order(state, read_row(RefusedListRow, item) if is_list else read_row(RefusedOrderRow, item))
     if isinstance(row.sessions, tuple):
         restore_sessions(state, sessions, *row.sessions)
+    _restore_groups(state, sessions, row.books)
     if encode_plain(_money_of(state, sessions)) != encode_plain(money):
         raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
     try:
@@ -389,7 +408,7 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
             balance = state.registry.account(name).balance(settlement.quote_asset)
             contract.set_position(contract.position(name, balance), quantity, paid)
         contract.collateral = contract.owed()
-    restored = _venue_of(book, row.turn)
+    restored = _venue_of(book, row.turn, plain(row.unfinished))
     if restored == _NO_VENUE or restored != without_unset(plain(row), 0):
         raise ValueError(f"snapshot: the schedule or the positions of {book.symbol} are empty, or do not fit it")
 
@@ -500,6 +519,36 @@ def _register(registry: OrderRegistry, waiting: list[Order]) -> None:
             if order.order_id == closed_id or order.order_id in orders:
                 raise ValueError(f"snapshot: order {order.order_id} occurs twice")
             registry.add(order)
+
+
+def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow]) -> None:
+    """Put the live orders into their groups. Those that are ending have groups of their own, by reason."""
+    registry = state.registry
+    venues = [(row.instrument.symbol, row.venue) for row in rows if isinstance(row.venue, VenueRow)]
+    reasons: dict[int, Reason] = {}
+    for symbol, venue in venues:
+        if venue.unfinished is not None:
+            reasons.update(venue.unfinished[1])
+            if venue.unfinished[0]:
+                state.journal.behind[state.books[symbol].place] = state.books[symbol]
+    ending: dict[OrderGroup, Reason] = {}
+    for order_id, order in registry.orders.items():
+        let_others_run()
+        if isinstance(order, Order):
+            reason = reasons.get(order_id) if reasons else None
+            if reason is None:
+                session = sessions.owners.get(order_id)
+                registry.add_to_group(order, NONE if session is None else session.session_id)
+            else:
+                registry.add_to_group(order, _AS_SESSION[reason])
+                assert order.group is not None
+                ending[order.group] = reason
+    for group, reason in ending.items():
+        registry.end_later(group, reason)
+    registry.expire_until(state.journal.time)
+    for symbol, venue in venues:
+        if _unfinished_of(state, state.books[symbol]) != plain(venue.unfinished):
+            raise ValueError(f"snapshot: the unfinished work of {symbol} is empty, or does not fit its orders")
 
 
 def _sorted(items: Iterable[_T], order_id: Callable[[_T], int]) -> Iterator[_T]:

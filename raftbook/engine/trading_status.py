@@ -6,14 +6,13 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.instrument.listing import Fees
-from raftbook.engine.order_commands import end_orders
 from raftbook.engine.trading.auction import uncross
 from raftbook.engine.trading.limits import fees_of, instrument_of, with_limits
+from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.engine.trading.triggers import run_due_orders
 from raftbook.vocabulary.codes import (
     AUCTION,
     BOOK_CLEARED,
-    CANCELED,
     CLOSED,
     ENDED,
     HALTED,
@@ -100,7 +99,6 @@ def named_book(state: State, symbol: str) -> OrderBook | None:
 
 
 def set_limits(state: State, command: SetLimits) -> None:
-    """O(1), or O(n log n) for its live orders if it begins or ceases to limit their number."""
     book = named_book(state, command.symbol)
     if book is None:
         return
@@ -113,12 +111,11 @@ def set_limits(state: State, command: SetLimits) -> None:
 
 
 def clear_book(state: State, command: ClearBook) -> None:
-    """O(n log n) for its live orders."""
+    """O(accounts that have orders there)."""
     book = named_book(state, command.symbol)
     if book is not None:
-        orders = book.live_orders()
-        end_orders(state, orders, CANCELED, Reason.BOOK_CLEARED)
-        state.journal.book_event(BOOK_CLEARED, book, len(orders), is_public=False)  # It counts stops too.
+        count = cancel_groups(state, state.registry.groups_of(None, book.symbol), Reason.BOOK_CLEARED)
+        state.journal.book_event(BOOK_CLEARED, book, count, is_public=False)  # It counts stops too.
 
 
 def set_fees(state: State, command: SetFees) -> None:
@@ -173,7 +170,7 @@ def change_status(state: State, book: OrderBook, status: int, reason: Reason | N
     if uncrosses:
         uncross(book, registry, journal, state.feature_level)
     if status == ENDED:
-        end_orders(state, book.live_orders(), CANCELED, Reason.INSTRUMENT_ENDED)
+        cancel_groups(state, registry.groups_of(None, book.symbol), Reason.INSTRUMENT_ENDED)
     goes_on_volatile = status == AUCTION and book.halt is not None and book.halt.was_volatile
     if status != HALTED:
         book.halt = None

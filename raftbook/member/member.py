@@ -83,7 +83,7 @@ from raftbook.vocabulary.commands import (
     RemoveNode,
     SessionStep,
 )
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import NEWEST_LEVEL, WORK_LEVEL
 
 REPORT_S: Final = 0.25
 DEFAULT_NOT_AFTER_S: Final = 5.0
@@ -95,8 +95,8 @@ CONFIGURATION_ORIGIN: Final = "configuration"
 READY_LAG_ENTRIES: Final = 64
 """A node this far behind what the leader had committed a moment ago still counts as caught up."""
 
-PAYOUT_PAUSE_S: Final = 0.01
-"""The pause after an entry, before the leader logs one that only pays holders. It leaves room for orders."""
+WORK_PAUSE_S: Final = 0.01
+"""The pause after an entry, before the leader logs one only for unfinished work. It leaves room for orders."""
 
 _NS: Final = 1_000_000_000
 
@@ -175,9 +175,10 @@ class Member:
         self._founding_index = 0
         """Of the entry with which this leader has founded the cluster, or has given it its id."""
         self.intake = Intake(folder.origin, settings.intake)
-        self._replica = Replica(folder.state, self.intake, observer)
-        self._gossip = Gossip(self.intake)
         self._sequencer = Sequencer(settings.sequencer)
+        self._replica = Replica(folder.state, self.intake, self._sequencer, observer, self._show_life)
+        self._showed_life_at = float("-inf")
+        self._gossip = Gossip(self.intake)
         self._digests = DigestComparison(node_id)
         self.room = Room(node_id, settings.storage_margin_bytes)
         self._clocks = Clocks(node_id)
@@ -185,7 +186,7 @@ class Member:
         self._last_logoff = 0
         """The sequence of the last logoff that this member has made for another node."""
         self._pause_after, self._pause_ends_at = 0, 0.0
-        """The last entry that left holders unpaid, and the end of its PAYOUT_PAUSE_S."""
+        """The last entry that left work unfinished, and the end of its WORK_PAUSE_S."""
         self._without_clock: set[str] = set()
         """Peers of an earlier release, which neither tell their wall clock nor understand ours."""
         self._last_snapshot_index = folder.state.index
@@ -530,10 +531,10 @@ class Member:
 
     def _wait_for_empty_entry_s(self, next_expiry: int) -> float:
         """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
-        if not self.state.exchange.timetable.unpaid:
+        if not self.state.exchange.has_unfinished_work:
             return (next_expiry - self._agreed_clock_ns()) / _NS
         if self._pause_after != self.state.index:
-            self._pause_after, self._pause_ends_at = self.state.index, self._clock() + PAYOUT_PAUSE_S
+            self._pause_after, self._pause_ends_at = self.state.index, self._clock() + WORK_PAUSE_S
         return self._pause_ends_at - self._clock()
 
     def hand_over(self) -> bool:
@@ -581,6 +582,14 @@ class Member:
                 for logoff in logoffs:
                     self._last_logoff = self.submit_encoded([("", encode_logged(logoff))])
 
+    def _show_life(self) -> None:
+        """In the middle of a long entry. Otherwise its peers would close their connections, and elect a leader."""
+        if self._clock() - self._showed_life_at >= self._settings.raft.heartbeat_s:
+            self._showed_life_at = self._clock()
+            self.raft.show_leadership()
+            self._tell_wall_clock(self._transport.connected)
+            self._transport.flush()
+
     def _tell_wall_clock(self, peers: tuple[str, ...]) -> None:
         informed = tuple(peer for peer in peers if peer not in self._without_clock)
         self._transport.send_many(informed, WallClock(self._wall_clock_ns()))
@@ -597,14 +606,17 @@ class Member:
                 # No command is confirmed before a majority knows the id.
                 self._propose_cluster_id()
                 return
+            exchange = self.state.exchange
+            self._sequencer.restart_if_due(exchange.watermarks, self.raft.in_flight)
             # What comes while the disk is busy could not be committed any sooner: it waits, and shares few entries.
             while not self._folder.wal.is_writing and (runs := self._sequencer.pack(self.intake, self.raft.in_flight)):
                 entered_at = [run.origin.rpartition(".")[0] for run in runs]
-                self.raft.propose(encode_entry(self._agreed_clock_ns(), runs), entered_at)
-            next_expiry = self.state.exchange.next_expiry
+                entry = encode_entry(self._agreed_clock_ns(), runs, is_divisible=exchange.feature_level >= WORK_LEVEL)
+                self.raft.propose(entry, entered_at)
+            next_expiry = exchange.next_expiry
             if next_expiry is not None and self.raft.in_flight == 0 and self._wait_for_empty_entry_s(next_expiry) <= 0:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
-                # has expired up to log time. So one entry is enough, but for payouts: one follows each pause.
+                # has expired up to log time. So one entry is enough, but for unfinished work: one follows each pause.
                 self.raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     @property

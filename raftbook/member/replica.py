@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from raftbook.intake import Intake
 from raftbook.replication.membership import Voters
 from raftbook.replication.ordered_log import ReplicatedState
+from raftbook.replication.sequencer import Sequencer
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NO_ORIGIN
@@ -40,11 +41,21 @@ class Replica:
     Reports go out from here, so what they say is applied, hence committed, hence on the disks of a majority.
     """
 
-    def __init__(self, state: StateMachine, intake: Intake, observer: ReplicaObserver) -> None:
+    def __init__(
+        self,
+        state: StateMachine,
+        intake: Intake,
+        sequencer: Sequencer,
+        observer: ReplicaObserver,
+        on_long_work: Callable[[], None],
+    ) -> None:
+        """`on_long_work` is called now and then in the middle of a long entry. It must not read the state."""
         self.state = state
         self._intake = intake
+        self._sequencer = sequencer
         self._observer = observer
-        self._advance_intake()
+        self._on_long_work = on_long_work
+        self._begin_with_state()
 
     def apply(self, index: int, entry: bytes) -> None:
         result = self.state.apply(index, entry)
@@ -52,6 +63,8 @@ class Replica:
         for run in result.runs:
             if run.origin != NO_ORIGIN:
                 self._intake.advance(run.origin, watermarks[run.origin])
+        if result.is_cut:
+            self._sequencer.was_cut()
         self._observer.executed(result, watermarks)
         self._observer.applied(index)
 
@@ -68,10 +81,11 @@ class Replica:
         assert isinstance(state, StateMachine)
         self.state = state
         assert self.state.index == index, f"the snapshot of entry {index} holds the state of {self.state.index}"
-        self._advance_intake()
+        self._begin_with_state()
         self._observer.restored(self.state.exchange.watermarks)
         self._observer.applied(index)
 
-    def _advance_intake(self) -> None:
+    def _begin_with_state(self) -> None:
+        self.state.exchange.journal.on_long_work = self._on_long_work
         for origin, watermark in self.state.exchange.watermarks.items():
             self._intake.advance(origin, watermark)

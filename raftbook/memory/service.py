@@ -76,7 +76,7 @@ class MemoryService:
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * 1e9)
         encoded = tuple([encode_command(command, not_after) for command in commands])
         result = self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
-        while self.state.exchange.timetable.unpaid:
+        while self.state.exchange.has_unfinished_work:
             self._apply([])
         return result
 
@@ -104,7 +104,7 @@ class MemoryService:
         for observer in (self._publisher, self._feed_keeper, self.history):
             observer.applied(index)
         self._is_applying = False
-        while runs and self.state.exchange.timetable.unpaid:  # A leader would log these entries soon.
+        while runs and self.state.exchange.has_unfinished_work:  # A leader would log these entries soon.
             self._apply([])
         return result
 

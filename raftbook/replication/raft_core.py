@@ -88,6 +88,12 @@ class RaftCore:
         """Note that a peer answered: a leader that a majority of the voters stopped answering steps down."""
         self._core._SyncObj__lastResponseTime[self._node(peer)] = self._clock()
 
+    def wait_longer(self, duration_s: float) -> None:
+        """A leader gives its followers so much more time to answer."""
+        times = self._core._SyncObj__lastResponseTime
+        for node in times:
+            times[node] += duration_s
+
     def answered_at(self, peer: str) -> float:
         """When `peer` last answered this leader. For a voter at least when it got its vote, or this leader began."""
         return float(self._core._SyncObj__lastResponseTime.get(self._node(peer), float("-inf")))

@@ -54,6 +54,8 @@ from raftbook.replication.storage.snapshot_store import SnapshotInfo, SnapshotSt
 from raftbook.replication.storage.write_ahead_log import WriteAheadLog
 
 _OUTVOTED: Final = "another node stood for election in a later term"
+_LONG_ENTRY_FACTOR: Final = 3
+"""After an entry that took long here, a member allows for peers that take so many times as long."""
 _NEVER: Final = float("inf")
 
 
@@ -745,7 +747,7 @@ class RaftNode:
                 if peer not in self.voters:
                     self._replicate_to(peer)
             self._transport.flush()
-        slice_end = self._clock() + self._settings.apply_slice_s
+        began_at = self._clock()
         while self._core.applied_index < limit:
             index = self._core.applied_index + 1
             command = self._journal.command_at(index)
@@ -754,8 +756,22 @@ class RaftNode:
             else:
                 self._replica.advance(index, decode_voters(command), decode_cluster_id(command))
             self._core.applied_index = index
-            if self._clock() >= slice_end:
+            took_s = self._clock() - began_at
+            if took_s >= self._settings.apply_slice_s:
+                if took_s >= self._settings.election_timeout_min_s / 2:
+                    self._allow_for_long_entry(_LONG_ENTRY_FACTOR * took_s)
                 break
+
+    def _allow_for_long_entry(self, duration_s: float) -> None:
+        """Its peers have to apply the same entry, so their silence is no sign of a failure."""
+        self.stood_still(duration_s)
+        self._core.wait_longer(duration_s)
+        self._synced_at = self._clock()
+
+    def show_leadership(self) -> None:
+        """A leader tells the voters that it still leads. This may be called while an entry is applied."""
+        if self.leads:
+            self._transport.send_many(self._connected_voters, CommitNotice(self._core.term, self.commit_index))
 
     # The leader's side.
 

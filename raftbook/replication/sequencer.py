@@ -5,7 +5,8 @@ no timer: alone, an order is an entry of its own; under load, entries grow while
 
 Every leader begins with the watermarks of the state that it has applied (nothing proposed by an earlier leader
 can be committed after that without being seen here), and proposes the dots of each origin in sequence, each dot
-once in its term. Whatever two leaders propose twice, the state machine executes once.
+once in its term, unless an entry was cut before it. Whatever two leaders propose twice, the state machine executes
+once.
 """
 
 from __future__ import annotations
@@ -35,6 +36,8 @@ class Sequencer:
         self._turn = ""
         self._packed_all_of = -1
         """`intake.taken` when nothing was left to pack."""
+        self._restarts = 0
+        """So many more times, it waits until no entry is under way, and then packs from the watermarks on."""
 
     def begin(self, term: int, watermarks: Mapping[str, int], first_origin: str) -> bool:
         """Lead `term`, having applied everything up to `watermarks`; `first_origin` comes first in the first entry.
@@ -47,7 +50,19 @@ class Sequencer:
         self._proposed = dict(watermarks)
         self._turn = first_origin
         self._packed_all_of = -1
+        self._restarts = 0
         return True
+
+    def was_cut(self) -> None:
+        """An entry has left out commands. The next one goes alone, since it may well be cut too."""
+        self._restarts = 2
+
+    def restart_if_due(self, watermarks: Mapping[str, int], in_flight: int) -> None:
+        """Call this before `pack`. `watermarks` are those of the state."""
+        if self._restarts > 0 and in_flight == 0:
+            self._restarts -= 1
+            self._proposed = dict(watermarks)
+            self._packed_all_of = -1
 
     def pack(self, intake: Intake, in_flight: int) -> list[RawRun]:
         """The runs of the next entry, empty if nothing waits or enough is under way.
@@ -55,7 +70,8 @@ class Sequencer:
         Origins take turns at being first, so that a busy one cannot keep the others out of a full entry. O(1) where
         nothing has come since nothing was left, as at most steps of a leader.
         """
-        if in_flight >= self._limits.max_in_flight or intake.taken == self._packed_all_of:
+        most_in_flight = 1 if self._restarts > 0 else self._limits.max_in_flight
+        if in_flight >= most_in_flight or intake.taken == self._packed_all_of:
             return []
         origins = intake.origins()
         start = next((place for place, origin in enumerate(origins) if origin >= self._turn), 0)

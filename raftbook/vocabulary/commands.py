@@ -727,3 +727,9 @@ class Entry(NamedTuple):
 
     timestamp: int
     runs: tuple[Run, ...]
+
+
+class DivisibleEntry(Entry):
+    """An entry that leaves out its other commands once it has done its share of work. The leader logs them again."""
+
+    __slots__ = ()

@@ -22,6 +22,7 @@ from raftbook.vocabulary.commands import (
     FROZEN_FIELDS,
     CancelOrder,
     Command,
+    DivisibleEntry,
     Entry,
     Malformed,
     NewList,
@@ -46,7 +47,7 @@ def converted_entry(entry: Any) -> Entry:
     """The entry with tuples and integers. Its commands stay as they are."""
     timestamp, runs = entry
     runs = [Run(origin, index(first), tuple(commands)) for origin, first, commands in runs]
-    return Entry(int(timestamp), tuple(runs))
+    return (DivisibleEntry if isinstance(entry, DivisibleEntry) else Entry)(int(timestamp), tuple(runs))
 
 
 def converted(command: Command) -> Command:

@@ -1,6 +1,8 @@
 """Entries of the ordered log: a timestamp and runs of encoded commands, whose bytes stay as they are.
 
 entry   [1, timestamp, [[origin, first_sequence, [h'command', …]], …]]
+
+A DivisibleEntry begins with 2 instead of 1.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, UNSIGNED, CborReader, encode_item, size_of_string
 from raftbook.vocabulary.command_bytes import decode_logged
-from raftbook.vocabulary.commands import Entry, Run
+from raftbook.vocabulary.commands import DivisibleEntry, Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER, ORIGIN_PATTERN, TextCheck
 
 if TYPE_CHECKING:
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 ENTRY_VERSION: Final = 1
+_DIVISIBLE: Final = 2
 
 _ORIGINS: Final = TextCheck(ORIGIN_PATTERN)
 
@@ -30,12 +33,12 @@ class RawRun(NamedTuple):
     raw_commands: tuple[bytes, ...]
 
 
-def encode_entry(timestamp: int, runs: Sequence[RawRun]) -> bytes:
+def encode_entry(timestamp: int, runs: Sequence[RawRun], *, is_divisible: bool = False) -> bytes:
     """One entry of the log in canonical form. `timestamp` is in nanoseconds since the epoch, from 0 to 2**63 - 1.
 
     It does not check the commands. O(size).
     """
-    return encode_item((ENTRY_VERSION, timestamp, runs))
+    return encode_item((_DIVISIBLE if is_divisible else ENTRY_VERSION, timestamp, runs))
 
 
 @final
@@ -53,9 +56,10 @@ class RunPlaces:
 
 @final
 class EntryPlaces:
-    __slots__ = ("runs", "timestamp")
+    __slots__ = ("is_divisible", "runs", "timestamp")
 
-    def __init__(self, timestamp: i64, runs: list[RunPlaces]) -> None:
+    def __init__(self, is_divisible: bool, timestamp: i64, runs: list[RunPlaces]) -> None:
+        self.is_divisible = is_divisible
         self.timestamp = timestamp
         self.runs = runs
 
@@ -64,9 +68,12 @@ def read_entry(raw: bytes) -> EntryPlaces | None:
     """Where the commands stand; None if the bytes are not exactly one entry. Never raises. O(commands)."""
     reader = CborReader(raw, 0)
     try:
-        if reader.head(ARRAY) != 3 or reader.head(UNSIGNED) != ENTRY_VERSION:
+        if reader.head(ARRAY) != 3:
             return None
-        entry = EntryPlaces(reader.head(UNSIGNED), [])
+        version = reader.head(UNSIGNED)
+        if version not in (ENTRY_VERSION, _DIVISIBLE):
+            return None
+        entry = EntryPlaces(version == _DIVISIBLE, reader.head(UNSIGNED), [])
         for _ in range(reader.head(ARRAY)):
             entry.runs.append(_read_run(reader))
     except (IndexError, ValueError):
@@ -127,4 +134,4 @@ def decode_entry(raw: bytes) -> Entry | None:
         Run(origin, first_sequence, tuple([decode_logged(raw_command) for raw_command in raw_commands]))
         for origin, first_sequence, raw_commands in raw_runs
     ]
-    return Entry(timestamp, tuple(runs))
+    return (DivisibleEntry if raw[1] == _DIVISIBLE else Entry)(timestamp, tuple(runs))

@@ -122,6 +122,7 @@ class EntryResult:
         "events",
         "filled",
         "filled_count",
+        "is_cut",
         "log_index",
         "marks",
         "orders",
@@ -142,6 +143,8 @@ class EntryResult:
         self.marks = b""
         self.runs: list[ExecutedRun] = []
         self.touched: list[Touched] = []
+        self.is_cut = False
+        """Whether it is a DivisibleEntry that has left out commands."""
         self.tape = b""
 
     def __len__(self) -> int:

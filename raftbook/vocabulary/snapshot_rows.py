@@ -227,7 +227,8 @@ class VenueRow(NamedTuple):
     `positions` has a PositionRow for each account that has traded and was not paid yet, in the order of their first
     trades. While a settled contract has some, `turn` counts the contracts that are paid before it.
 
-    `halt` has the fields of a Halt. It is left out if there is none.
+    `halt` has the fields of a Halt. `unfinished` says whether the book is behind with its stops, and has the id and the
+    reason of each order that was canceled with many others and waits for its event. Both are left out if they can be.
     """
 
     schedule: ScheduleRow | None
@@ -236,6 +237,7 @@ class VenueRow(NamedTuple):
     turn: Natural | None
     positions: list[Any]
     halt: tuple[TradingStatus, Natural, bool] | None = None
+    unfinished: tuple[bool, list[tuple[Positive, Reason]]] | None = None
 
 
 class BookRow(_Row):

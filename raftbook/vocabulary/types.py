@@ -133,6 +133,9 @@ RESUME_LEVEL: Final = 5
 SIGNING_LEVEL: Final = 5
 """From this feature level on, nodes enter their signing keys, and sign receipts and the list of voters."""
 
+WORK_LEVEL: Final = 5
+"""From this feature level on, the WorkLimits apply."""
+
 PAYOUTS_PER_ENTRY: Final = 1_000
 """An entry pays at most so many holders of settled contracts, so that other instruments trade on meanwhile."""
 
@@ -191,6 +194,23 @@ CLOSED_ORDERS_KEPT: Final = 10_000
 """At feature level 1, the exchange remembers so many closed orders of each account, to recognize repeated submissions.
 From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together (engine/state/closed_orders.py).
 """
+
+
+class WorkLimits(NamedTuple):
+    """What bounds the work of a command and of an entry (engine/SEMANTICS.md, "Limits of work")."""
+
+    matches: int = 4_000
+    """The resting orders that an arriving order may meet, or look at before it does."""
+    command_events: int = 1_000
+    """After so many events, a command leaves the rest of its stops and cancels to the next entries."""
+    entry_events: int = 1_500
+    entry_looks: int = 100_000
+    """After either of these, a divisible entry leaves the rest of its commands to the next entries."""
+    trailing_stops: int = 1_000
+    """Of one account in one instrument."""
+
+
+NO_WORK_LIMITS: Final = WorkLimits(MAX_INTEGER, MAX_INTEGER, MAX_INTEGER, MAX_INTEGER, MAX_INTEGER)
 
 
 @final
@@ -513,6 +533,8 @@ class Reason(StrEnum):
     TOO_MANY_TRANSFERS = "too_many_transfers"
     CREDIT_IN_USE = "credit_in_use"
     WOULD_TRIGGER = "would_trigger"
+    TOO_MANY_MATCHES = "too_many_matches"
+    """Also cancels the remainder of an order that has met as many resting orders as one order may."""
     ACCOUNT_BLOCKED = "account_blocked"
     """Also cancels the orders of an account that is blocked."""
     INVALID_SCHEDULE = "invalid_schedule"

@@ -5,6 +5,7 @@
 Every second life has lists and conditional orders. With `--lists`, every life has them, and money.
 With `--sessions`, every life has them too, and most orders come through sessions.
 With `--venue`, every life has schedules and contracts.
+With `--tight`, the limits of work are so low that small books meet them.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
 """
 
@@ -25,7 +26,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from raftbook.engine import ClearBook, Number, RaiseLevel, Settle
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import NEWEST_LEVEL, WorkLimits
 from tests.engine.dense_flow import SYMBOLS, DenseFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
@@ -69,7 +70,7 @@ class Failure(NamedTuple):
     story: str
 
 
-def live(seed: int, *, lists: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+def live(seed: int, *, lists: bool = False, tight: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
     """One life, the same for every time it is lived. AssertionError where engine and oracle differ."""
     numbers = Random(seed)
     numbers_of_money = Random(f"money of {seed}")
@@ -80,7 +81,7 @@ def live(seed: int, *, lists: bool = False, entries_per_check: int = ENTRIES_PER
     keys = KeyFlow(Random(f"keys of {seed}"), KEYS_SHARE)
     # Every third cluster is so small that its last voter is to go, and every tenth is full from the beginning.
     nodes = NodeFlow(Random(f"nodes of {seed}"), NODES_SHARE, NODE_IDS if seed % 3 else NODE_IDS[:2])
-    both = SideBySide(flow.closed_orders_kept, MOST_KEYS)
+    both = SideBySide(flow.closed_orders_kept, MOST_KEYS, limits=_limits(seed, tight))
     now = flow.first_moment
     both.apply(now, money.begin(flow.instruments()))
     if isinstance(flow, ListFlow):
@@ -106,11 +107,11 @@ def live(seed: int, *, lists: bool = False, entries_per_check: int = ENTRIES_PER
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
-def live_with_sessions(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+def live_with_sessions(seed: int, *, tight: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
     """As `live`, with lists and sessions."""
     flow, money = ListFlow(Random(seed)), ListMoneyFlow(Random(f"money of {seed}"), MONEY_SHARE / 3, 0.5)
     sessions = SessionFlow(Random(f"sessions of {seed}"), is_crowded=seed % 5 == 1)
-    both, now = SideBySide(flow.closed_orders_kept), flow.first_moment
+    both, now = SideBySide(flow.closed_orders_kept, limits=_limits(seed, tight)), flow.first_moment
     both.apply(now, (*sessions.begin()[:1], RaiseLevel(4), *money.begin(flow.instruments()), *sessions.begin()))
     both.apply(now, _to_newest_level(seed))
     while both.next_sequence <= COMMANDS_PER_LIFE:
@@ -127,10 +128,10 @@ def live_with_sessions(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK)
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
-def live_at_a_venue(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+def live_at_a_venue(seed: int, *, tight: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
     """As `live`, with schedules and contracts. Every second life goes through bytes."""
     flow = VenueFlow(Random(seed), NEWEST_LEVEL if _to_newest_level(seed) else 4)
-    both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 1)
+    both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 1, limits=_limits(seed, tight))
     rarely_drawn = ClearBook("NONE"), Settle(SYMBOLS[0], Number(1, 0))  # Both are refused.
     both.apply(flow.first_moment, (*flow.begin(), *rarely_drawn))
     after = _free_money(both.exchange)
@@ -152,6 +153,11 @@ def live_at_a_venue(seed: int, *, entries_per_check: int = ENTRIES_PER_CHECK) ->
     both.restore()
     both.assert_equal_state()
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
+
+
+def _limits(seed: int, tight: bool) -> WorkLimits | None:
+    between = Random(f"limits of {seed}").randint
+    return WorkLimits(between(1, 4), between(1, 5), between(2, 9), between(1, 6), between(1, 4)) if tight else None
 
 
 def _to_newest_level(seed: int) -> tuple[RaiseLevel, ...]:
@@ -195,10 +201,13 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--lists", action="store_true", help="every life has lists and money")
     parser.add_argument("--sessions", action="store_true", help="every life has lists and sessions")
     parser.add_argument("--venue", action="store_true", help="every life has schedules and contracts")
+    parser.add_argument("--tight", action="store_true", help="the limits of work are low")
     parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
     options = parser.parse_args(arguments)
     kind = live_with_sessions if options.sessions else partial(live, lists=options.lists)
-    life = partial(live_at_a_venue if options.venue else kind, entries_per_check=options.check_every)
+    life = partial(
+        live_at_a_venue if options.venue else kind, tight=options.tight, entries_per_check=options.check_every
+    )
 
     screen = Console(stderr=True)
     columns = (TextColumn("commands"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), TimeRemainingColumn())
@@ -216,6 +225,7 @@ def main(arguments: Sequence[str]) -> int:
                 again = f"python -m tests.engine.against_naive_book --seed {outcome.seed} --commands 1"
                 again += f" --check-every {options.check_every}" + (" --lists" if options.lists else "")
                 again += " --sessions" if options.sessions else ""
+                again += " --tight" if options.tight else ""
                 again += " --venue" if options.venue else ""
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue

@@ -2,6 +2,7 @@
 
     closed_orders_kept 3                                first line only: so few that forgetting can be watched
     most_keys 3                                         likewise
+    work_limits matches=3 command_events=4              likewise; for feature level 5
     at 50                                               the log time of what follows, also as `60s`; `1d` is the first
                                                         midnight, `1d-1` the nanosecond before
     instrument ACME price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 [min_quantity=1 …, any limit]
@@ -61,7 +62,7 @@ from __future__ import annotations
 from itertools import islice
 
 from raftbook.engine import Entry, Exchange, Execution, Rejection, Run, SessionRejection
-from raftbook.vocabulary.types import DAY_NS, LIVE_STATUSES, MOST_NODES, MOST_SESSIONS_OF_ACCOUNT, NO_ORIGIN
+from raftbook.vocabulary.types import DAY_NS, LIVE_STATUSES, MOST_NODES, MOST_SESSIONS_OF_ACCOUNT, NO_ORIGIN, WorkLimits
 from tests.engine.script_answers import (
     render_balances,
     render_book,
@@ -108,9 +109,14 @@ class Session:
     def start(self, **limits):
         self.exchange = Exchange(**limits)
 
+    def limit_work(self, limits: WorkLimits):
+        self.exchange.work_limits = limits
+        self.exchange.feature_level = self.exchange.feature_level
+
     def restart_from_snapshot(self):
-        snapshot = self.exchange.to_snapshot()
+        snapshot, limits = self.exchange.to_snapshot(), self.exchange.work_limits
         self.exchange = Exchange.from_snapshot(snapshot)
+        self.limit_work(limits)
         assert self.exchange.to_snapshot() == snapshot
 
     def run(self, step: list[str]) -> list[str]:
@@ -123,6 +129,9 @@ class Session:
             case ["most_keys", count]:
                 assert self.submitted == 0, "set it first"
                 self.start(most_keys=int(count))
+                return []
+            case ["work_limits", *limits]:
+                self.limit_work(WorkLimits(**{name: int(most) for name, most in (one.split("=") for one in limits)}))
                 return []
             case ["fill_nodes"]:
                 lacking = range(MOST_NODES - len(self.exchange.nodes))
@@ -187,4 +196,5 @@ class Session:
         idle = [session.idle_since for session in self.exchange.sessions.records()]
         expiries += [since + 7 * DAY_NS for since in idle if since is not None]
         expiries += [step.time for step in self.exchange.timetable.steps.values()]
-        assert self.exchange.next_expiry == min(expiries, default=None)
+        has_work = self.exchange.has_unfinished_work
+        assert self.exchange.next_expiry == (self.exchange.time if has_work else min(expiries, default=None))

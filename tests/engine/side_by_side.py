@@ -16,7 +16,8 @@ from raftbook.engine import Entry, Exchange, OrderEvent, OrderType, Rejection, R
 from raftbook.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.simulation.world.replay import followed
 from raftbook.tape.records import decode_books, decode_tape, encode_books
-from raftbook.vocabulary import decode_entry, encode_events
+from raftbook.vocabulary import decode_entry, encode_entry, encode_events, split_entry
+from raftbook.vocabulary.commands import DivisibleEntry
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS
 from tests.engine.determinism import raw_entry
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
     from raftbook.engine import Command, Event, Execution, OrderState
     from raftbook.vocabulary.execution import EntryResult
+    from raftbook.vocabulary.types import WorkLimits
 
 ORIGIN = "n1.1"
 
@@ -33,12 +35,23 @@ class SideBySide:
     """`reached` counts the events by kind, reason and what is special about their order.
 
     So a test knows what it has seen. With `through_bytes`, the commands of `apply` are encoded as a log has them.
+    With `limits`, its entries are divisible, and it repeats each one until all its commands are executed.
     """
 
-    def __init__(self, closed_orders_kept: int, most_keys: int = MOST_KEYS, *, through_bytes: bool = False) -> None:
+    def __init__(
+        self,
+        closed_orders_kept: int,
+        most_keys: int = MOST_KEYS,
+        *,
+        through_bytes: bool = False,
+        limits: WorkLimits | None = None,
+    ) -> None:
+        self.limits = limits
         self.through_bytes = through_bytes
         self.exchange = Exchange(closed_orders_kept=closed_orders_kept, most_keys=most_keys)
         self.naive = NaiveExchange(closed_orders_kept, most_keys)
+        if limits is not None:
+            self.naive.work_limits = self.exchange.work_limits = limits
         self.mirror = None
         self.next_sequence = 1
         self.reached: Counter[str] = Counter()
@@ -56,9 +69,21 @@ class SideBySide:
         runs = (Run(ORIGIN, self.next_sequence, commands),) if commands else ()
         raw = raw_entry(timestamp, self.next_sequence, commands) if self.through_bytes else None
         self.next_sequence += len(commands)
-        if raw is None:
-            return self.apply_entry(Entry(timestamp, runs))
-        return self._compare(self.exchange.execute(self.exchange.log_index + 1, raw), decode_entry(raw))
+        if self.limits is None:
+            return self._execute(raw or Entry(timestamp, runs))
+        entry = DivisibleEntry(timestamp, runs) if raw is None else encode_entry(*split_entry(raw), is_divisible=True)
+        executions = self._execute(entry)
+        while self.exchange.watermarks.get(ORIGIN, 0) < self.next_sequence - 1:
+            self.reached["entry was cut"] += 1
+            executions += self._execute(entry)
+        self.reached["book is behind"] += len(self.exchange.journal.behind)
+        self.reached["order is ending"] += sum(self.naive.why_ending(order) is not None for order in self.naive.live())
+        return executions
+
+    def _execute(self, entry: Entry | bytes) -> list[Execution]:
+        if isinstance(entry, Entry):
+            return self.apply_entry(entry)
+        return self._compare(self.exchange.execute(self.exchange.log_index + 1, entry), decode_entry(entry))
 
     def apply_entry(self, entry: Entry) -> list[Execution]:
         return self._compare(self.exchange.execute_entry(self.exchange.log_index + 1, entry), entry)
@@ -70,6 +95,7 @@ class SideBySide:
         # The encoding tells apart what Python holds to be equal, as 1 and True.
         encoded = encode_events(_events(executions))
         assert encoded == encode_events(_events(expected)), "the same events are encoded otherwise"
+        _assert_equal("looks", self.exchange.registry.looks, self.naive.looks)
         self.digest.update(encoded)
         self._count(executions)
         if of_engine.tape != self.naive.tape_bytes():
@@ -121,6 +147,8 @@ class SideBySide:
         """Goes on with an exchange that was restored from a snapshot of this one."""
         snapshot = self.exchange.to_snapshot()
         books, self.exchange = self.exchange.books, Exchange.from_snapshot(snapshot)
+        self.exchange.work_limits = self.naive.work_limits
+        self.exchange.feature_level = self.naive.feature_level
         for symbol, book in books.items():
             self.exchange.books[symbol].trades = book.trades  # A state machine's snapshot has them.
         _assert_equal("snapshot of the restored exchange", self.exchange.to_snapshot(), snapshot)

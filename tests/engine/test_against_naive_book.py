@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from functools import partial
 from typing import NamedTuple
 
 import pytest
@@ -332,6 +333,12 @@ def test_both_have_the_same_sessions(seed):
 @pytest.mark.parametrize("seed", range(7, 7 + tries(4)))
 def test_both_have_the_same_schedules_and_contracts_and_no_trade_lowers_what_is_free(seed):
     assert live_at_a_venue(seed).reached["schedule_changed"]
+
+
+@pytest.mark.parametrize("life", [partial(live, lists=True), live_with_sessions, live_at_a_venue])
+@pytest.mark.parametrize("seed", seeds(2, quick=1, first=1))
+def test_both_meet_the_limits_of_work_alike(life, seed):
+    assert life(seed, tight=True).reached["entry was cut"]
 
 
 def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgotten():

@@ -60,10 +60,13 @@ class TestCheck:
             ("best_bid.head.time_in_force = TimeInForce.IOC", "ioc orders wait for an uncross only"),
             ("best_bid.head.price = 99", "waits at its own price"),
             ("best_bid.price = 99", "the rank is the signed price"),
-            ("book.bids.best = None", "the best level is the first"),
+            ("book.bids.best = None", "the tree has all levels, from the best one on"),
             ("book.bids.add_level(PriceLevel(98, -1, book.recorder))", "no empty level remains"),
-            ("book.bids.ranks.add(-97)", "the ranks are those of the levels"),
-            ("book.bids.ranks.remove(best_bid.rank)", "the ranks are those of the levels"),
+            ("book.bids.tree.add(PriceLevel(97, -1, book.recorder))", "the tree has all levels"),
+            ("best_bid.better = best_bid", "the levels are linked both ways"),
+            ("best_bid.parent = None", "the tree finds each level by its rank"),
+            ("book.bids.tree.root.total += 1", "a branch of the tree has the total of its levels"),
+            ("exchange.journal.behind[0] = book", "unfinished work needs its level"),
             ("book.bids.remove(best_bid.head)", "a live order waits somewhere"),
             ("book.asks.best.price = book.asks.best.rank = 100", "a level is found under its price"),
             ("registry.last_order_id = 1", "order ids rise and none repeats"),
@@ -143,8 +146,8 @@ class TestCheck:
             ("order('alice', 'iceberg').display_quantity = NONE", "only an iceberg hides a part"),
             ("order('alice', 'plain').hidden_quantity = 1", "only an iceberg hides a part"),
             ("hide(order('carol', 'stop'))", "an untriggered stop hides nothing"),
-            ("acme.bids.best.hidden_quantity += 1", "the sums are those over its orders"),
-            ("acme.bids.best.quantity = 2**63", "what rests at one price fits 64 bits"),
+            ("acme.bids.best.total += 1", "the sums are those over its orders"),
+            ("acme.bids.best.total = 2**63", "what rests at one price fits 64 bits"),
             # Stops.
             ("acme.stops_above.best.head.status = OrderStatus.OPEN", "an untriggered stop waits at its stop price"),
             (
@@ -157,7 +160,7 @@ class TestCheck:
             ("acme.last_arrival = 0", "stops are counted as they arrive"),
             ("acme.last_trade = 115", "no stop waits whose condition holds"),
             ("call.last_trade = 111", "no stop waits whose condition holds"),
-            ("acme.stops_below.best = None", "the best level is the first"),
+            ("acme.stops_below.best = None", "the tree has all levels"),
             ("acme.stops_below.best.order_count += 1", "the sums are those over its orders"),
             ("acme.stops_above.remove(acme.stops_above.best.head)", "a live order waits somewhere"),
             ("acme.last_trade = 0", "the last price is positive"),
@@ -212,12 +215,17 @@ class TestCheck:
                 "refusal.content = refusal.content._replace(not_after=1); bobs['refused'] = {refusal.content: refusal}",
                 "the content is what copies have in common",
             ),
-            # Counts of open orders.
-            ("registry.limited_symbols['CALL'] = 9", "open orders are counted where an instrument limits them"),
+            # Groups and counts of live orders.
             ("limit_acme(1)", "no more live orders than allowed"),
-            ("registry.accounts['alice'].open_counts['ACME'] += 1", "its live orders are counted"),
-            ("registry.accounts['alice'].open_counts['CALL'] = 1", "its live orders are counted"),
-            ("del registry.accounts['carol'].open_counts['ACME']", "its live orders are counted"),
+            ("alice.in_books['ACME'].count += 1", "its live orders are counted in each instrument"),
+            ("alice.in_books['ACME'].trailing_count += 1", "its live orders are counted in each instrument"),
+            ("dark_order.group = order('alice', 'plain').group", "its group is of its account, instrument and side"),
+            ("dark_order.earlier = dark_order", "its group is linked both ways, by order id"),
+            ("dark_order.group.count += 1", "a group counts its orders, and is listed unless they are ending"),
+            ("dark_order.group.reason = Reason.MASS_CANCEL", "and is listed unless they are ending"),
+            ("del registry.in_books['ACME']['alice']", "an instrument knows its orders there"),
+            ("registry.in_books['ACME']['nobody'] = alice.in_books['ACME']", "an instrument knows no other accounts"),
+            ("registry.ending_count = 1", "the orders that are ending are counted"),
             # API keys.
             ("keys.most_keys = 3", "a bounded number of keys"),
             ("keys.key_ids.popitem()", "every public key belongs to one key"),
@@ -256,7 +264,6 @@ class TestCheck:
             level.append(order)
 
         def limit_acme(max_open_orders):
-            registry.limited_symbols["ACME"] = max_open_orders
             acme.listing.instrument = acme.instrument._replace(max_open_orders=max_open_orders)
             exchange.instruments["ACME"] = acme.instrument
 

@@ -54,6 +54,10 @@ class BesideTheOracle(Session):
         super().start(**limits)
         self.oracle = NaiveExchange(**limits)
 
+    def limit_work(self, limits):
+        super().limit_work(limits)
+        self.oracle.work_limits = limits
+
     def apply_entry(self, log_index, entry):
         executions = super().apply_entry(log_index, entry)
         assert [without_details(execution) for execution in executions] == self.oracle.apply(log_index, entry)
@@ -136,6 +140,7 @@ def test_the_scripts_let_time_and_auctions_speak_without_a_submission():
     reached = {event.kind for execution in executions if execution.origin == NO_ORIGIN for event in execution.events}
     assert {kind.label for kind in reached} == {
         "order_canceled",
+        "order_triggered",
         "indicative_changed",
         "account_changed",
         "session_forgotten",

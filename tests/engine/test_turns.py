@@ -52,16 +52,16 @@ def test_a_check_of_the_state_leaves_turns_for_every_account_every_order_and_eve
     sides = [side for book in exchange.books.values() for side in (book.bids, book.asks)]
     levels = sum(len(list(side.best_levels())) + 1 for side in sides)  # And those without a price.
     assert live_orders(exchange) > 50
-    # All orders; those that an account lists as open; those in a queue; each queue, where little is looked at.
-    of_orders = len(exchange.registry.orders) + 2 * live_orders(exchange) + levels
+    # All orders; the open ones of each account, of each group and of each queue; each queue; each book's four trees.
+    of_orders = len(exchange.registry.orders) + 3 * live_orders(exchange) + levels + 4 * len(exchange.books)
     assert turns_of(exchange.check) == of_orders + len(exchange.registry.accounts)
 
 
-def test_a_restore_leaves_turns_for_every_order_as_it_is_read_sorted_taken_in_and_put_into_its_queue():
+def test_a_restore_leaves_turns_for_every_order_as_it_is_read_sorted_taken_in_grouped_and_put_into_its_queue():
     exchange = exchange_with_orders()
     snapshot, orders = exchange.to_snapshot(), exchange.registry.orders
     of_check, of_restore = turns_of(exchange.check), turns_of(lambda: Exchange.from_snapshot(snapshot))
-    assert of_restore == of_check + 3 * len(orders) + live_orders(exchange)
+    assert of_restore == of_check + 4 * len(orders) + live_orders(exchange)
 
 
 def test_a_restore_leaves_turns_for_every_balance_and_every_transfer():
@@ -71,7 +71,7 @@ def test_a_restore_leaves_turns_for_every_balance_and_every_transfer():
     assert balances
     assert transfers
     of_check, of_restore = turns_of(exchange.check), turns_of(lambda: Exchange.from_snapshot(snapshot))
-    of_orders = 3 * len(exchange.registry.orders) + live_orders(exchange)
+    of_orders = 4 * len(exchange.registry.orders) + live_orders(exchange)
     assert of_restore == of_check + of_orders + len(balances) + len(transfers)
 
 

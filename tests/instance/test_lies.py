@@ -31,7 +31,7 @@ def jump_queue(node):
     book = node.state.exchange.books["ACME"]
     book.recorder.is_on = False
     book.asks.best.refresh(book.asks.best.head)
-    book.asks.best.tail.hidden_quantity, book.asks.best.hidden_quantity, book.asks.best.quantity = 0, 0, 10
+    book.asks.best.tail.hidden_quantity, book.asks.best.quantity = 0, 10
     book.recorder.is_on = True
 
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from raftbook.member.member import PAYOUT_PAUSE_S, Member, MemberSettings
+from raftbook.member.member import WORK_PAUSE_S, Member, MemberSettings
 from raftbook.member.storage_folder import StorageFolder
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
@@ -229,8 +229,8 @@ def test_entries_that_only_pay_holders_leave_pauses_for_orders(make_node, log_ti
     exchange, index = node.member.state.exchange, node.last_index
     for entries, holders in ((0, PAYOUTS_PER_ENTRY + 2), (1, 2)):
         assert (node.last_index - index, len(exchange.positions())) == (entries, holders)
-        assert node.member.due_at == pytest.approx(Alone.now_s + PAYOUT_PAUSE_S)
-        Alone.now_s += PAYOUT_PAUSE_S
+        assert node.member.due_at == pytest.approx(Alone.now_s + WORK_PAUSE_S)
+        Alone.now_s += WORK_PAUSE_S
         node.step()
     node.pass_time(1.0)
     assert (node.last_index - index, len(exchange.positions())) == (2, 0)

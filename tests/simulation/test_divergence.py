@@ -33,6 +33,7 @@ def enlarge(cluster, node):
     resting.quantity += 8
     resting.leaves_quantity += 8
     resting.level.quantity += 8
+    resting.level.add_to_total(8)
     node.state.exchange.check()
     cluster.checks.tainted.add(node.node_id)
 

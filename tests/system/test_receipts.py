@@ -33,8 +33,11 @@ async def test_receipts_outlive_a_killed_leader_and_gos_verifier_accepts_them(ma
         await client.buy("ACME", 2, price=100, account="alice", valid_for_s=DEADLINE_S, wait_s=DEADLINE_S)
         saved("fill", "receipt", "fill", "1", "--account", "alice")
         saved("balance", "receipt", "balance", "--account", "alice")
-        checkpoint = await client.signed("/v1/checkpoint", {"consistency": "linearizable"}, await client.voters())
-        size, root = checkpoint.splitlines()[1:3]
+        size, voters = "0", await client.voters()
+        while size == "0":  # The first order of a later second seals a block.
+            await client.buy("ACME", 1, price=1, account="bob", valid_for_s=DEADLINE_S, wait_s=DEADLINE_S)
+            checkpoint = await client.signed("/v1/checkpoint", {"consistency": "linearizable"}, voters)
+            size, root = checkpoint.splitlines()[1:3]
         hashes = (await client.get("/v1/tape/blocks")).document["hashes"][: int(size)]
     checked = raftbook("receipt", "check", "balance", "--voters", "voters", folder=tmp_path)
     assert "balance ACME 1000002\nbalance USD 99999799.8000\n" in json.loads(checked.stdout)["text"]

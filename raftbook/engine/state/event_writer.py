@@ -44,9 +44,11 @@ from raftbook.vocabulary.event_bytes import (
 )
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun
-from raftbook.vocabulary.types import EventKind, Number, Reason, Side
+from raftbook.vocabulary.types import MAX_INTEGER, EventKind, Number, Reason, Side
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from mypy_extensions import i64
 
     from raftbook.engine.instrument.contract import Position
@@ -165,14 +167,17 @@ class Journal:
 
     `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
     has the books with an event in this entry. With `times_volatility`, books note when a volatility auction begins.
-    `tape` gets the public part of the entry.
+    `tape` gets the public part of the entry. `behind` has the books whose stops must wait for the next entry, by place.
+    An uncross calls `on_long_work` now and then. That must not touch the exchange.
     """
 
     __slots__ = (
         "_call_trades",
+        "_events_before",
         "_executed",
         "_filled",
         "_filled_count",
+        "_long_work_count",
         "_marks",
         "_order_at",
         "_order_told",
@@ -182,11 +187,14 @@ class Journal:
         "_runs",
         "_trades",
         "auctions",
+        "behind",
         "event_count",
         "is_call",
         "last_trade_id",
         "log_index",
+        "most_events",
         "observer",
+        "on_long_work",
         "tape",
         "time",
         "times_volatility",
@@ -203,6 +211,12 @@ class Journal:
         self.observer: Observer | None = None
         self.event_count: i64 = 0
         """The events of the entry at work so far."""
+        self._events_before: i64 = 0
+        """Those of them before the command at work."""
+        self.most_events: i64 = MAX_INTEGER
+        self.behind: dict[int, OrderBook] = {}
+        self.on_long_work: Callable[[], None] | None = None
+        self._long_work_count: i64 = 0
         self._out = BytesWriter()
         self._orders = BytesWriter()
         self._filled = BytesWriter()
@@ -224,6 +238,22 @@ class Journal:
     def place(self) -> bytes:
         """`log_index` and `time`, as events have them."""
         return self._place
+
+    @property
+    def room(self) -> i64:
+        """How many more events the command at work may have before it leaves work to the next entries.
+
+        A plain call finishes its work, since nobody else waits for it.
+        """
+        if self.is_call:
+            return MAX_INTEGER
+        return self.most_events - (self.event_count - self._events_before)
+
+    def note_long_work(self) -> None:
+        """Call this after each order of a step whose work has no limit."""
+        self._long_work_count += 1
+        if self._long_work_count % 1_000 == 0 and self.on_long_work is not None:
+            self.on_long_work()
 
     # An entry, and the commands in it.
 
@@ -256,6 +286,7 @@ class Journal:
         marks = self._marks
         write_i64_le(marks, len(self._out))
         write_i64_le(marks, self.event_count)
+        self._events_before = self.event_count
         if order is None:
             write_i64_le(marks, NONE)
         elif order is self._order_told:
@@ -293,7 +324,7 @@ class Journal:
             if len(book.trades) >= 2 * TRADES_KEPT:
                 del book.trades[:-TRADES_KEPT]
         self.touched.clear()
-        self._executed = self.event_count = self._filled_count = 0
+        self._executed = self.event_count = self._events_before = self._filled_count = 0
         return result
 
     def end_call(self, order: Order | bytes | None) -> Outcome:

@@ -2,73 +2,82 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, final
+from heapq import merge
+from itertools import islice
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, final
 
 from sortedcontainers import SortedDict
 
 from raftbook.vocabulary.codes import NONE
 
 if TYPE_CHECKING:
-    from collections.abc import ItemsView, ValuesView
-
     from raftbook.engine.state.order import Order
 
-
-class SortedByTime(Protocol):
-    """What is used here of sortedcontainers.SortedDict, which ships no type information."""
-
-    def __len__(self) -> int: ...
-    def __setitem__(self, time: int, orders: dict[int, Order], /) -> None: ...
-    def __delitem__(self, time: int, /) -> None: ...
-    def __getitem__(self, time: int, /) -> dict[int, Order]: ...
-    def get(self, time: int, /) -> dict[int, Order] | None: ...
-    def peekitem(self, index: int, /) -> tuple[int, dict[int, Order]]: ...
-    def items(self) -> ItemsView[int, dict[int, Order]]: ...
-    def values(self) -> ValuesView[dict[int, Order]]: ...
+_turn: Final = attrgetter("expire_time", "order_id")
 
 
 @final
 class Expiries:
-    """The live orders that expire, by the time (ns) at which they do: all `day` orders of one day are in one group.
+    """The live orders that expire, by the time (ns) at which they do, and then by order id.
 
-    O(1) to add and to discard where others expire at the same moment, O(log moments) otherwise.
+    New orders come in the order of their ids. So those of one moment, such as all `day` orders, stand in a plain dict,
+    where adding and discarding one is O(1). An order that a replace has moved is sorted in by itself.
     """
 
-    __slots__ = ("_by_time",)
+    __slots__ = ("_by_time", "_moved")
 
     def __init__(self) -> None:
-        self._by_time: SortedByTime = SortedDict()
+        self._by_time = SortedDict()
+        """Time -> order id -> order."""
+        self._moved = SortedDict()
+        """(time, order id) -> order."""
 
     @property
     def next_time(self) -> int | None:
         """The earliest expiry of a live order, None where none expires. O(1)."""
-        return self._by_time.peekitem(0)[0] if self._by_time else None
+        time: int | None = self._by_time.peekitem(0)[0] if self._by_time else None
+        if not self._moved:
+            return time
+        moved: int = self._moved.peekitem(0)[0][0]
+        return moved if time is None else min(time, moved)
 
     def add(self, order: Order) -> None:
-        group = self._by_time.get(order.expire_time)
+        """The order has a higher id than all that were added before."""
+        group: dict[int, Order] | None = self._by_time.get(order.expire_time)
         if group is None:
             self._by_time[order.expire_time] = {order.order_id: order}
         else:
             group[order.order_id] = order
 
+    def move(self, order: Order, expire_time: int) -> None:
+        """Give the order another expiry."""
+        self.discard(order)
+        order.expire_time = expire_time
+        self._moved[_turn(order)] = order
+
     def discard(self, order: Order) -> None:
-        group = self._by_time[order.expire_time]
-        del group[order.order_id]
-        if not group:
+        group: dict[int, Order] | None = self._by_time.get(order.expire_time)
+        if group is None or group.pop(order.order_id, None) is None:
+            del self._moved[_turn(order)]
+        elif not group:
             del self._by_time[order.expire_time]
 
-    def due(self, time: int) -> list[Order]:
-        """The orders whose expiry is at most `time`, by expiry and then by order id. O(n log n) for their number n."""
+    def due(self, time: int, most: int) -> list[Order]:
+        """The first `most` orders whose expiry is at most `time`. O(most)."""
         orders: list[Order] = []
         for moment, group in self._by_time.items():
-            if moment > time:
+            if moment > time or len(orders) >= most:
                 break
-            orders += [order for _, order in sorted(group.items())]
-        return orders
+            orders += islice(group.values(), most - len(orders))
+        moved = [self._moved[key] for key in islice(self._moved.irange(maximum=(time + 1,)), most)]
+        return list(islice(merge(orders, moved, key=_turn), most)) if moved else orders
 
     def __contains__(self, order: Order) -> bool:
-        return order.expire_time != NONE and order.order_id in (self._by_time.get(order.expire_time) or ())
+        if order.expire_time == NONE:
+            return False
+        return order.order_id in self._by_time.get(order.expire_time, ()) or _turn(order) in self._moved
 
     def __len__(self) -> int:
         """How many orders expire. O(moments)."""
-        return sum(len(group) for group in self._by_time.values())
+        return sum(len(group) for group in self._by_time.values()) + len(self._moved)

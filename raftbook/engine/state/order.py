@@ -1,4 +1,4 @@
-"""An order, its form in events and in snapshots, its list, the queue in which it waits, and its account.
+"""An order, its form in events and in snapshots, its list, the queue in which it waits, its group, and its account.
 
 Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
 """
@@ -14,6 +14,7 @@ from mypy_extensions import mypyc_attr
 from raftbook.engine.instrument.amounts import Balance, product_fits
 from raftbook.engine.instrument.contract import NO_EXPOSURE
 from raftbook.engine.instrument.listing import Fees, Leg
+from raftbook.engine.state.level_tree import Node
 from raftbook.vocabulary.codes import ABOVE, BELOW, BUY, INACTIVE, NONE, OCO, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.event_bytes import (
@@ -192,13 +193,16 @@ class Order:
         "client_order_id",
         "closed",
         "display_quantity",
+        "earlier",
         "entered",
         "expire_time",
         "exposure",
         "fees",
         "filled_quantity",
+        "group",
         "held",
         "hidden_quantity",
+        "later",
         "leaves_quantity",
         "level",
         "listing",
@@ -261,6 +265,10 @@ class Order:
         self.level: PriceLevel | None = None
         self.previous: Order | None = None
         self.next: Order | None = None
+        # The same for its group, while it is live.
+        self.group: OrderGroup | None = None
+        self.earlier: Order | None = None
+        self.later: Order | None = None
         # Compiled, attributes that are set after the first call of a method would be checked at each use.
         self.renew_text()
 
@@ -525,29 +533,32 @@ class OrderList:
 
 
 @final
-class PriceLevel:
+class PriceLevel(Node):
     """The queue of the orders at one price, longest waiting first.
 
-    `quantity` is what the orders show together, `hidden_quantity` what they do not. Both may be beyond 64 bits: of
+    `quantity` is what the orders show together, and `total` includes what they hide. Both may be beyond 64 bits: of
     stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
-    needs (settlement.py).
+    needs (settlement.py). `better` and `worse` are the neighbours of the level on its side.
 
     Only `append`, `remove`, `trade` and `reduce` change the queue, and each tells the `recorder`. The feeds and the
     tape are made of these records, so they need no rule about any type of order. They name the queue by its `key`
     (vocabulary/execution.py). `sign` is -1 for bids.
     """
 
-    __slots__ = ("head", "hidden_quantity", "key", "order_count", "price", "quantity", "rank", "recorder", "tail")
+    __slots__ = ("better", "head", "key", "order_count", "price", "quantity", "recorder", "tail", "worse")
 
     def __init__(self, price: i64, sign: i64, recorder: ChangeRecorder) -> None:
         self.price = price
-        self.rank: i64 = price * sign
+        self.rank = price * sign
+        self.total = 0
+        self.parent = None
+        self.better: PriceLevel | None = None
+        self.worse: PriceLevel | None = None
         self.key: i64 = price
         if sign < 0:
             self.key = -1 - price
         self.recorder = recorder
         self.quantity: int = 0
-        self.hidden_quantity: int = 0
         self.order_count: i64 = 0
         self.head: Order | None = None
         self.tail: Order | None = None
@@ -564,14 +575,21 @@ class PriceLevel:
         self.tail = order
         # As variables of type int, which has no bounds, also where this is compiled.
         shown: int = order.leaves_quantity - order.hidden_quantity
-        hidden: int = order.hidden_quantity
         self.quantity += shown
-        self.hidden_quantity += hidden
+        self.add_to_total(order.leaves_quantity)
         self.order_count += 1
         if self.recorder.is_on:
             self.recorder.record(order.order_id, self.key, shown, shown, self.quantity, self.order_count)
         if order.fees is not None:
             order.hold()
+
+    def move_to_front(self, stop: Order) -> None:
+        """The last of a queue of stops becomes its first. O(1)."""
+        first, last = self.head, stop.previous
+        if first is not None and last is not None:
+            self.head, self.tail = stop, last
+            stop.previous, stop.next = None, first
+            first.previous, last.next = stop, None
 
     def remove(self, order: Order) -> None:
         """Leave the queue from any place in it. O(1)."""
@@ -588,9 +606,9 @@ class PriceLevel:
         order.previous = None
         order.next = None
         shown: int = order.leaves_quantity - order.hidden_quantity
-        hidden: int = order.hidden_quantity
-        self.quantity -= shown
-        self.hidden_quantity -= hidden
+        if order.leaves_quantity != 0:
+            self.quantity -= shown
+            self.add_to_total(-order.leaves_quantity)
         self.order_count -= 1
         if self.recorder.is_on:
             self.recorder.record(order.order_id, self.key, NONE, -shown, self.quantity, self.order_count)
@@ -600,11 +618,12 @@ class PriceLevel:
     def has_room_for(self, quantity: int) -> bool:
         """Whether all quantities at this price still fit 64 bits if this one is added."""
         # Compiled, a comparison with MAX_INTEGER takes longer.
-        return (self.quantity + self.hidden_quantity + quantity) >> 63 == 0
+        return (self.total + quantity) >> 63 == 0
 
     def trade(self, order: Order, quantity: int) -> None:
         """An order of the queue has traded so much of what it showed. Call this after `Order.fill`."""
         self.quantity -= quantity
+        self.add_to_total(-quantity)
         if self.recorder.is_on:
             shown = order.leaves_quantity - order.hidden_quantity
             self.recorder.record_trade(order.order_id, self.key, shown, -quantity, self.quantity, self.order_count)
@@ -621,7 +640,7 @@ class PriceLevel:
         order.leaves_quantity -= quantity
         order.hidden_quantity -= hidden
         self.quantity -= shown
-        self.hidden_quantity -= hidden
+        self.add_to_total(-quantity)
         if shown != 0 and self.recorder.is_on:
             left = order.leaves_quantity - order.hidden_quantity
             self.recorder.record(order.order_id, self.key, left, -shown, self.quantity, self.order_count)
@@ -643,20 +662,103 @@ class PriceLevel:
 
 
 @final
+class OrderGroup:
+    """The live orders of one account in one instrument that have the same side and session, linked by order id.
+
+    A mass cancel takes whole groups, so it never looks at an order that stays. If it cannot end all orders of a group
+    at once, the group gets its `reason` and takes no new orders.
+    """
+
+    __slots__ = ("count", "first", "in_book", "last", "reason", "session_id", "side")
+
+    def __init__(self, in_book: OrdersInBook, side: i64, session_id: i64) -> None:
+        self.in_book = in_book
+        self.side = side
+        self.session_id = session_id
+        self.reason: Reason | None = None
+        self.count: i64 = 0
+        self.first: Order | None = None
+        self.last: Order | None = None
+
+    def append(self, order: Order) -> None:
+        last = self.last
+        if last is None:
+            self.first = order
+        else:
+            last.later = order
+            order.earlier = last
+        self.last = order
+        order.group = self
+        self._count(order, 1)
+
+    def remove(self, order: Order) -> None:
+        earlier, later = order.earlier, order.later
+        if earlier is None:
+            self.first = later
+        else:
+            earlier.later = later
+            order.earlier = None
+        if later is None:
+            self.last = earlier
+        else:
+            later.earlier = earlier
+            order.later = None
+        order.group = None
+        self._count(order, -1)
+
+    def _count(self, order: Order, change: i64) -> None:
+        self.count += change
+        self.in_book.count += change
+        if order.tail is not None and order.tail.trailing_percent != NONE:
+            self.in_book.trailing_count += change
+
+    def __iter__(self) -> Iterator[Order]:
+        order = self.first
+        while order is not None:
+            yield order
+            order = order.later
+
+
+@final
+class OrdersInBook:
+    """Counts the live orders of one account in one instrument. `groups` has those of its groups that have no reason."""
+
+    __slots__ = ("count", "groups", "symbol", "trailing_count")
+
+    def __init__(self, symbol: str) -> None:
+        self.symbol = symbol
+        self.count: i64 = 0
+        self.trailing_count: i64 = 0
+        """Those with a `trailing_percent`."""
+        self.groups: list[OrderGroup] = []
+
+    def group(self, side: i64, session_id: i64) -> OrderGroup:
+        """O(sessions of the account)."""
+        for group in self.groups:
+            if group.side == side and group.session_id == session_id:
+                return group
+        new = OrderGroup(self, side, session_id)
+        self.groups = [group for group in self.groups if group.count > 0 or group.session_id == session_id] + [new]
+        return new
+
+
+@final
 class Account:
     """One account's live orders by client order id, in order-id order, with the untriggered stops.
 
-    `open_counts` counts them for the symbols that limit them. `balances` has what the account owns and holds, by asset.
+    `in_books` has them by symbol. One of these may be empty, `emptied`, since most accounts come back to the same book.
+    `balances` has what the account owns and holds, by asset.
     """
 
-    __slots__ = ("balances", "closed_orders", "name", "open_counts", "open_orders", "text")
+    __slots__ = ("balances", "closed_orders", "emptied", "in_books", "name", "open_orders", "text")
 
     def __init__(self, name: str, closed_orders: dict[bytes, bytes]) -> None:
         self.name = name
         self.closed_orders = closed_orders
         """Those that are remembered, by client order id (closed_orders.py)."""
         self.open_orders: dict[bytes, Order] = {}
-        self.open_counts: dict[str, int] = {}
+        self.in_books: dict[str, OrdersInBook] = {}
+        self.emptied: OrdersInBook | None = None
         self.balances: dict[str, Balance] = {}
         out = BytesWriter()
         write_text_bytes(out, name.encode())

@@ -14,18 +14,20 @@ at most r. Matching needs no code for buys and other code for sells.
 | operation                           | cost                                                   |
 |-------------------------------------|--------------------------------------------------------|
 | best level, its first order         | O(1)                                                   |
-| add to, remove from a present level | O(1): a level is a doubly linked list through its orders |
-| first order at a price, last to go  | O(log levels), amortized (ranks.py)                    |
+| add to, remove from a present level | O(1) in its linked list, and O(log levels) for the sums |
+| first order at a price, last to go  | O(log levels)                                          |
+| the level that a quantity reaches   | O(log levels) (level_tree.py)                          |
 """
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.instrument.listing import Listing
+from raftbook.engine.state.level_tree import LevelTree
 from raftbook.engine.state.order import PriceLevel
-from raftbook.engine.state.ranks import Ranks
 from raftbook.engine.state.recorder import ChangeRecorder
 from raftbook.engine.state.trail import Trail
 from raftbook.vocabulary.codes import ABOVE, BUY, CLOSED, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
@@ -48,20 +50,20 @@ _NOT_RECORDED: Final = ChangeRecorder()
 
 
 class Ladder:
-    """Price levels by rank = price * `sign`, and their `ranks` sorted. `best` is the first level, None without any.
+    """Price levels by rank = price * `sign`. `best` is the first level, None without any. `tree` sorts and sums them.
 
-    A level is looked up several times as often as one comes or goes, so the levels stand in a plain dict.
+    A level is looked up several times as often as one comes or goes, so the levels also stand in a plain dict.
     `order_count` counts the orders of all levels.
     """
 
-    __slots__ = ("_found", "best", "levels", "order_count", "ranks", "recorder", "sign")
+    __slots__ = ("_found", "best", "levels", "order_count", "recorder", "sign", "tree")
 
     def __init__(self, sign: i64, recorder: ChangeRecorder) -> None:
         self.sign = sign
         self.recorder = recorder
         self.order_count: i64 = 0
         self.levels: dict[int, PriceLevel] = {}
-        self.ranks = Ranks()
+        self.tree = LevelTree()
         self.best: PriceLevel | None = None
         self._found: PriceLevel | None = None
         """What `level_at` found last. A new order is checked against its level, and then joins it."""
@@ -82,12 +84,33 @@ class Ladder:
         level.append(order)
         self.order_count += 1
 
+    def put_back(self, price: i64, stop: Order) -> None:
+        """As `add_at`, but before those that are there."""
+        self.add_at(price, stop)
+        assert stop.level is not None
+        stop.level.move_to_front(stop)
+
     def add_level(self, level: PriceLevel) -> None:
         """A level at a price where there is none yet. O(log levels)."""
         self.levels[level.rank] = level
-        self.ranks.add(level.rank)
-        if self.best is None or level.rank < self.best.rank:
+        neighbour = self.tree.add(level)
+        if isinstance(neighbour, PriceLevel):
+            if neighbour.rank < level.rank:
+                self._link(level, neighbour.worse)
+                self._link(neighbour, level)
+                return
+            self._link(neighbour.better, level)
+            self._link(level, neighbour)
+        else:
             self.best = level
+
+    def _link(self, better: PriceLevel | None, worse: PriceLevel | None) -> None:
+        if better is None:
+            self.best = worse
+        else:
+            better.worse = worse
+        if worse is not None:
+            worse.better = better
 
     def remove(self, order: Order) -> None:
         """Take the order out, and its level when nobody is left there. O(1), O(log levels) for the last one."""
@@ -99,16 +122,16 @@ class Ladder:
         self.order_count -= 1
         if level.head is None:
             del self.levels[level.rank]
-            self.ranks.remove(level.rank)
-            if level is self.best:
-                self.best = self.levels[self.ranks.lowest] if self.levels else None
+            self.tree.remove(level)
+            self._link(level.better, level.worse)
+            level.better = level.worse = None
 
     def best_levels(self, limit: int | None = None) -> Iterator[PriceLevel]:
         """The best `limit` levels, or all, best first."""
-        for position, rank in enumerate(self.ranks):
-            if position == limit:
-                return
-            yield self.levels[rank]
+        level, count = self.best, 0
+        while level is not None and count != limit:
+            yield level
+            level, count = level.worse, count + 1
 
     def orders(self, limit: int | None = None) -> Iterator[Order]:
         """Every order of the best `limit` levels, or of all, in priority. O(orders returned)."""
@@ -126,6 +149,11 @@ class BookSide(Ladder):
         super().__init__(-1 if side == BUY else 1, recorder)
         self.side = side
         self.unpriced = PriceLevel(NONE, 1, _NOT_RECORDED)
+
+    def has_within(self, quantity: int, rank: i64) -> bool:
+        """Whether the levels up to this rank have this quantity together, shown or hidden. O(log levels)."""
+        level, _ = self.tree.reached_by(quantity)
+        return level is not None and level.rank <= rank
 
     def reaches(self, price: i64) -> bool:
         """Whether an order of the other side with this limit would trade with this side now. O(1)."""
@@ -229,7 +257,7 @@ class OrderBook:
         self.buy_trail = Trail(BUY, instrument.tick_size)
         self.sell_trail = Trail(SELL, instrument.tick_size)
         self.inactive: dict[int, Order] = {}
-        self.due_lists: dict[int, OrderList] = {}
+        self.due_lists: OrderedDict[int, OrderList] = OrderedDict()
         self.last_arrival: i64 = 0
         self.until_uncross: dict[int, Order] = {}
         self.indication = NO_INDICATION

@@ -130,9 +130,9 @@ class RefusedOrders:
         self.by_expiry[not_after, refused.number] = refused
         self.by_generation[_place(refused)] = refused
         if len(account.oldest_first) > limit_per_account:
-            self._forget(next(iter(account.oldest_first.values())))
+            self.forget(next(iter(account.oldest_first.values())))
         elif len(self.by_expiry) > limit:
-            self._forget(self.by_expiry.peekitem(0)[1])
+            self.forget(self.by_expiry.peekitem(0)[1])
 
     def prolong(self, refused: RefusedOrder, not_after: int) -> None:
         """A copy was answered: remember the refusal at least until the copy's `not_after`, if it has one."""
@@ -141,22 +141,25 @@ class RefusedOrders:
             refused.not_after = not_after
             self.by_expiry[not_after, refused.number] = refused
 
-    def forget_id(self, account_name: str, client_order_id: str, generation: int) -> None:
-        """Forget the refusals under this client order id, since an order of this generation has taken it."""
-        if self.under_id(account_name, client_order_id) is not None:
-            first, last = (account_name, client_order_id), (account_name, client_order_id, generation, MAX_INTEGER)
-            for place in list(self.by_generation.irange(first, last)):
-                self._forget(self.by_generation[place])
+    def forget_id(self, account_name: str, client_order_id: str, generation: int) -> int:
+        """Forget the refusals under this id, since an order of this generation has taken it. Returns their number."""
+        if self.under_id(account_name, client_order_id) is None:
+            return 0
+        first, last = (account_name, client_order_id), (account_name, client_order_id, generation, MAX_INTEGER)
+        places = list(self.by_generation.irange(first, last))
+        for place in places:
+            self.forget(self.by_generation[place])
+        return len(places)
 
-    def forget_expired(self, time: int) -> None:
-        """Forget what is not to be remembered at log time `time` (ns). O(log remembered) for each, O(1) without any."""
-        while self.by_expiry:
+    def forget_expired(self, time: int, most: int) -> None:
+        """Forget at most `most` of those whose `not_after` is before `time`. O(log remembered) for each."""
+        for _ in range(min(most, len(self.by_expiry))):
             (not_after, _), refused = self.by_expiry.peekitem(0)
             if not_after >= time:
                 return
-            self._forget(refused)
+            self.forget(refused)
 
-    def _forget(self, refused: RefusedOrder) -> None:
+    def forget(self, refused: RefusedOrder) -> None:
         content = refused.content
         account = self.accounts[content.account]
         under_id = account.by_client_order_id[first_order(content).client_order_id]

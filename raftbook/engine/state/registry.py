@@ -1,40 +1,85 @@
-"""Every order that the exchange knows, by order id, and the live ones by account. Each order costs O(1)."""
+"""Every order that the exchange knows, by order id, and the live ones by account. Each order costs O(1).
+
+An order *is ending* if it has expired or was canceled with many others, but still waits for its event. It never trades.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from heapq import heapify, heappop, heappush, heapreplace
+from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.state.closed_orders import ClosedOrders
 from raftbook.engine.state.expiry import Expiries
-from raftbook.engine.state.order import Account, Order
+from raftbook.engine.state.order import Account, Order, OrdersInBook
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import order_names
+from raftbook.vocabulary.types import NO_WORK_LIMITS, Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.order import OrderGroup
 
 
 IDLE_ACCOUNTS: Final = 1_000
 """So many accounts may stay without live orders, because accounts that only take come back with every order."""
 
 
+@final
+class MergedGroups:
+    """Gives the orders of some groups by order id. Orders may leave their groups meanwhile."""
+
+    __slots__ = ("_heap",)
+
+    def __init__(self, groups: list[OrderGroup]) -> None:
+        self._heap = [(group.first.order_id, group) for group in groups if group.first is not None]
+        heapify(self._heap)
+
+    def add(self, group: OrderGroup) -> None:
+        assert group.first is not None, "the group has orders"
+        heappush(self._heap, (group.first.order_id, group))
+
+    def first(self) -> Order | None:
+        """O(log groups), amortized."""
+        heap = self._heap
+        while heap:
+            order_id, group = heap[0]
+            order = group.first
+            if order is None:
+                heappop(heap)
+            elif order.order_id == order_id:
+                return order
+            else:
+                heapreplace(heap, (order.order_id, group))
+        return None
+
+
 class OrderRegistry:
     """`orders` has the live ones and those in `closed`, as bytes, in order-id order. `expiries` has those that expire.
 
-    `accounts` has every account with live orders or money, and some others. `limited_symbols` are the instruments with
-    `max_open_orders`.
+    `accounts` has every account with live orders or money, and some others. `in_books` has what they have in each
+    instrument, by symbol and account. New orders belong to the session `session_id`, or to none.
+
+    Orders are ending if they are in `ending_groups`, or expire by `expired_until`. Without `has_ending`, none is.
+    `looks` counts the resting orders at which the entry at work has looked ahead.
     """
 
     __slots__ = (
         "accounts",
         "closed",
+        "ending_count",
+        "ending_groups",
+        "expired_until",
         "expiries",
+        "has_ending",
+        "in_books",
         "last_order_id",
-        "limited_symbols",
+        "looks",
         "most_accounts",
+        "most_matches",
+        "most_trailing",
         "orders",
+        "session_id",
     )
 
     def __init__(self, closed_orders_kept: int) -> None:
@@ -45,7 +90,16 @@ class OrderRegistry:
         self.most_accounts = IDLE_ACCOUNTS
         """Drop idle accounts if there are more."""
         self.expiries = Expiries()
-        self.limited_symbols: dict[str, int] = {}
+        self.in_books: dict[str, dict[str, OrdersInBook]] = {}
+        self.session_id: i64 = NONE
+        self.ending_groups = MergedGroups([])
+        self.ending_count: i64 = 0
+        """The orders in `ending_groups`."""
+        self.expired_until: i64 = 0
+        self.has_ending = False
+        self.looks: i64 = 0
+        self.most_matches: i64 = NO_WORK_LIMITS.matches
+        self.most_trailing: i64 = NO_WORK_LIMITS.trailing_stops
 
     def find(self, account_name: str, client_order_id: str) -> Order | None:
         """The account's live order of this client order id."""
@@ -76,18 +130,23 @@ class OrderRegistry:
         """Call this between two entries. O(accounts), but only after as many have come."""
         idle = [name for name, account in self.accounts.items() if not account.open_orders and not account.balances]
         for name in idle:
-            del self.accounts[name]
+            self._drop_emptied(self.accounts.pop(name))
         self.most_accounts = 2 * len(self.accounts) + IDLE_ACCOUNTS
 
     def add(self, order: Order) -> None:
-        """Take in a live order. Orders come in order-id order."""
+        """Take in a live order, and then call `add_to_group`. Orders come in order-id order."""
         self.orders[order.order_id] = order
-        account = order.account
-        account.open_orders[order.client_order_id] = order
+        order.account.open_orders[order.client_order_id] = order
         if order.expire_time != NONE:
             self.expiries.add(order)
-        if self.limited_symbols and order.symbol in self.limited_symbols:
-            account.open_counts[order.symbol] = account.open_counts.get(order.symbol, 0) + 1
+
+    def add_to_group(self, order: Order, session_id: i64) -> None:
+        account, symbol = order.account, order.listing.symbol
+        in_book = account.in_books.get(symbol)
+        if in_book is None:
+            in_book = account.in_books[symbol] = OrdersInBook(symbol)
+            self.in_books.setdefault(symbol, {})[account.name] = in_book
+        in_book.group(order.side, session_id).append(order)
 
     def close(self, order: Order, status: i64) -> None:
         """The order has ended: what is left of it is canceled."""
@@ -98,35 +157,64 @@ class OrderRegistry:
         del account.open_orders[order.client_order_id]
         if order.expire_time != NONE:
             self.expiries.discard(order)
-        if self.limited_symbols and order.symbol in self.limited_symbols:
-            self._count_out(account, order.symbol)
+        group = order.group
+        assert group is not None, "a live order has a group"
+        group.remove(order)
+        if group.reason is not None:
+            self.ending_count -= 1
+        if group.in_book.count == 0 and group.in_book is not account.emptied:
+            self._drop_emptied(account)
+            account.emptied = group.in_book
         if order.order_list is not None:
             order.order_list.orders.remove(order)
         self.closed.add(order)
 
-    def limit_open_orders(self, book: OrderBook) -> None:
-        """Take the instrument's `max_open_orders`. Its live orders are counted for as long as it has one."""
-        symbol, limit = book.symbol, book.instrument.max_open_orders
-        if (limit is not None) != (symbol in self.limited_symbols):
-            for order in book.live_orders():
-                if limit is None:
-                    self._count_out(order.account, symbol)
-                else:
-                    order.account.open_counts[symbol] = order.account.open_counts.get(symbol, 0) + 1
-        if limit is None:
-            self.limited_symbols.pop(symbol, None)
-        else:
-            self.limited_symbols[symbol] = limit
+    def _drop_emptied(self, account: Account) -> None:
+        in_book = account.emptied
+        if in_book is not None and in_book.count == 0:
+            in_book.groups.clear()  # Nothing that is dropped may be part of a cycle.
+            del account.in_books[in_book.symbol]
+            del self.in_books[in_book.symbol][account.name]
 
-    def has_too_many_open(self, account_name: str, symbol: str, more: int) -> bool:
-        """Whether the account's live orders in this instrument, and so many `more`, are as many as it may have."""
-        limit = self.limited_symbols.get(symbol)
+    def in_book(self, account_name: str, symbol: str) -> OrdersInBook:
+        """The account's live orders in this instrument."""
         account = self.accounts.get(account_name)
-        count = 0 if account is None else account.open_counts.get(symbol, 0)
-        return limit is not None and count + more >= limit
+        return (None if account is None else account.in_books.get(symbol)) or OrdersInBook(symbol)
 
-    @staticmethod
-    def _count_out(account: Account, symbol: str) -> None:
-        account.open_counts[symbol] -= 1
-        if account.open_counts[symbol] == 0:
-            del account.open_counts[symbol]
+    def groups_of(self, account_name: str | None, symbol: str | None) -> list[OrderGroup]:
+        """Those of an account, of an instrument, or of both, unless they are ending. O(groups)."""
+        found: list[OrdersInBook]
+        if account_name is None:
+            found = list(self.in_books.get(symbol or "", {}).values())
+        elif symbol is not None:
+            found = [self.in_book(account_name, symbol)]
+        else:
+            account = self.accounts.get(account_name)
+            found = [] if account is None else list(account.in_books.values())
+        return [group for in_book in found for group in in_book.groups if group.count > 0]
+
+    def end_later(self, group: OrderGroup, reason: Reason) -> None:
+        """From now on, the orders of the group are ending. O(log groups)."""
+        group.reason = reason
+        group.in_book.groups.remove(group)
+        self.ending_groups.add(group)
+        self.ending_count += group.count
+        self.has_ending = True
+
+    def expire_until(self, time: i64) -> None:
+        """From now on, the orders whose expiry is at most `time` are ending."""
+        self.expired_until = time
+        next_time = self.expiries.next_time
+        self.has_ending = self.ending_count > 0 or (next_time is not None and next_time <= time)
+
+    def why_ending(self, order: Order) -> Reason | None:
+        """None unless the live order is ending. So it is if another order of its list is. Ask only if `has_ending`."""
+        for one in (order,) if order.order_list is None else order.order_list.orders:
+            if NONE < one.expire_time <= self.expired_until:
+                return Reason.EXPIRED
+            if one.group is not None and one.group.reason is not None:
+                return one.group.reason
+        return None
+
+    def is_ending(self, order: Order) -> bool:
+        return self.has_ending and self.why_ending(order) is not None

@@ -115,7 +115,6 @@ class Request(OrderRequest):
     __slots__ = (
         "_books",
         "_names",
-        "_registry",
         "account",
         "at",
         "begin",
@@ -142,6 +141,7 @@ class Request(OrderRequest):
         "quantity",
         "quantity_decimals",
         "raw",
+        "registry",
         "spend",
         "spend_decimals",
         "stop_price",
@@ -152,7 +152,7 @@ class Request(OrderRequest):
     def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry) -> None:
         super().__init__()
         self._books = books
-        self._registry = registry
+        self.registry = registry
         self._names: dict[bytes, _Names] = {}
         self.feature_level: i64 = 1
         """That of the exchange. It decides which client order ids are valid, and whether there is `spend`."""
@@ -202,7 +202,7 @@ class Request(OrderRequest):
 
     def of_order(self, order: NewOrder) -> Request:
         """A request of its own for this order, whose fields have the right types."""
-        request = Request(self._books, self._registry)
+        request = Request(self._books, self.registry)
         request.feature_level = self.feature_level
         request.original = order
         request.take(order)
@@ -268,11 +268,11 @@ class Request(OrderRequest):
         """Set the fields from an object."""
         self.symbol, self.account = order.symbol, order.account
         self.book = self._books.get(order.symbol)
-        self.known_account = self._registry.accounts.get(order.account)
+        self.known_account = self.registry.accounts.get(order.account)
         self.client_order_id = order.client_order_id.encode()
-        self.known_order = self._registry.find(order.account, order.client_order_id)
+        self.known_order = self.registry.find(order.account, order.client_order_id)
         if self.known_order is None:
-            self.known_order = self._registry.closed.find(order.account, self.client_order_id)
+            self.known_order = self.registry.closed.find(order.account, self.client_order_id)
         self.side = int(order.side)
         self.order_type = int(order.order_type)
         self.time_in_force = int(order.time_in_force)
@@ -358,7 +358,7 @@ class Request(OrderRequest):
             return self._read_client_order_id(raw, at + 1)
         self.order_id = CborReader(raw, at).integer()
         self.client_order_id = b""
-        self.known_order = self._registry.find_by_id(self.account, self.order_id)
+        self.known_order = self.registry.find_by_id(self.account, self.order_id)
         at += HEAD_SIZES[raw[at]]
         if raw[at] != NULL or (self.order_id < 1 and self.original is None):
             raise ValueError("an order id from 1 on, or a client order id, names the order")
@@ -409,7 +409,7 @@ class Request(OrderRequest):
             if names.book is None and self.original is None and SYMBOL_PATTERN.fullmatch(names.symbol) is None:
                 raise ValueError("not a valid symbol")
         names.account = account.decode()
-        names.known_account = self._registry.accounts.get(names.account)
+        names.known_account = self.registry.accounts.get(names.account)
         if names.known_account is None:
             if self.original is None and not IDENTIFIERS.allows(account):
                 raise ValueError("not a valid account")
@@ -429,7 +429,7 @@ class Request(OrderRequest):
         account = self.known_account
         known: Order | bytes | None
         if account is None:
-            known = self._registry.closed.find(self.account, text)
+            known = self.registry.closed.find(self.account, text)
         else:
             known = account.open_orders.get(text)
             if known is None:

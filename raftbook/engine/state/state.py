@@ -23,15 +23,20 @@ from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecor
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
 from raftbook.vocabulary.types import (
     MAX_INTEGER,
+    NO_WORK_LIMITS,
     TAPE_LEVEL,
     TRANSFER_LIMIT_LEVEL,
     TRANSFERS_KEPT_NS,
     VENUE_LEVEL,
+    WORK_LEVEL,
     Number,
     Role,
+    WorkLimits,
 )
 
 if TYPE_CHECKING:
+    from mypy_extensions import i64
+
     from raftbook.engine.instrument.amounts import Balance
     from raftbook.engine.state.order import Order
     from raftbook.vocabulary.records import Instrument, NodeRecord
@@ -170,6 +175,8 @@ class State:
     a new dictionary, so whoever keeps the last one notices a change. `accounts` has those that are blocked, or have a
     `cancel_at`. `cancel_times` has these times, each with its account, the earliest first. `old_invitations` has those
     of nodes that are no longer in `nodes`, each with the log time since when, the oldest first.
+
+    `work_limits` apply from WORK_LEVEL on. Only tests change them, before they set the feature level.
     """
 
     __slots__ = (
@@ -180,6 +187,8 @@ class State:
         "funds",
         "instruments",
         "journal",
+        "most_entry_events",
+        "most_entry_looks",
         "nodes",
         "old_invitations",
         "rechecks_auctions",
@@ -189,6 +198,7 @@ class State:
         "request",
         "timetable",
         "watermarks",
+        "work_limits",
     )
 
     def __init__(self, closed_orders_kept: int, most_keys: int, feature_level: int) -> None:
@@ -209,6 +219,9 @@ class State:
         """The kind of the event if the command at work is refused. Only those about one order have more than one."""
         self.rechecks_auctions = False
         """Whether a new feature level may have changed the indications of books that have no event."""
+        self.work_limits = WorkLimits()
+        self.most_entry_events: i64 = MAX_INTEGER
+        self.most_entry_looks: i64 = MAX_INTEGER
         self.feature_level = feature_level
         self.watermarks: dict[str, int] = {}
 
@@ -227,6 +240,11 @@ class State:
             self.request.least_price = BELOW_ZERO
             self.journal.times_volatility = True
         self.journal.tape.is_on = level >= TAPE_LEVEL
+        limits = self.work_limits if level >= WORK_LEVEL else NO_WORK_LIMITS
+        self.registry.most_matches = limits.matches
+        self.registry.most_trailing = limits.trailing_stops
+        self.journal.most_events = limits.command_events
+        self.most_entry_events, self.most_entry_looks = limits.entry_events, limits.entry_looks
 
     def is_spent(self, invitation: str) -> bool:
         """Whether the invitation has added a node that was removed since. O(nodes)."""
@@ -254,7 +272,6 @@ class State:
         listing.is_limited = any(limit is not None for limit in instrument.limits)
         listing.is_spot = instrument.base_asset is not None
         book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
-        self.registry.limit_open_orders(book)
         if instrument.quote_asset is None or instrument.fee_account is None:
             return
         quote = self.funds.assets[instrument.quote_asset]

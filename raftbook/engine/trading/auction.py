@@ -6,15 +6,16 @@ tick is a candidate.
 
 D(p) is what would buy at p: the market buys and the bids of p or more. S(p) is what would sell: the market sells and
 the asks of p or less. As p rises, D falls and S rises, in steps. So the best prices are one range, where the steps
-cross, and to find it takes a walk from both best ends inwards, over the levels that trade and one more on each side.
+cross. The sums in the book's tree find that place by halves.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, final
 
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.trading.endings import end_order, tell_lists
+from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.trading.endings import end_if_ending, end_order, tell_lists
 from raftbook.engine.trading.matching import after_fill, why_it_cannot_rest
 from raftbook.engine.trading.settlement import settle
 from raftbook.vocabulary.codes import AUCTION, AUCTION_UNCROSSED, CANCELED, NONE
@@ -22,8 +23,6 @@ from raftbook.vocabulary.events import NO_INDICATION, Indication
 from raftbook.vocabulary.types import CLEARING_LEVEL, MAX_INTEGER, Reason, Side
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from raftbook.engine.state.event_writer import Journal
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import BookSide, OrderBook
@@ -39,7 +38,7 @@ class _Clearing(NamedTuple):
 
 
 def indication(book: OrderBook, feature_level: int) -> Indication:
-    """What an uncross would do now. O(levels that would trade)."""
+    """What an uncross would do now. O(log² levels)."""
     clearing = _clearing(book, feature_level >= CLEARING_LEVEL)
     if clearing is None:
         return NO_INDICATION
@@ -60,9 +59,13 @@ def has_work(book: OrderBook) -> bool:
 def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal, feature_level: int) -> None:
     """Trade until nothing crosses any more, then cancel the orders that waited only for this.
 
-    This takes one round, unless an order had to be canceled with `out_of_range`. O(orders that trade), and O(log
-    levels) for each level that goes.
+    This takes one round, unless an order had to be canceled with `out_of_range`. O(log levels) for each trade.
+    Orders that are ending leave the book first.
     """
+    if registry.has_ending and has_work(book):
+        for order in book.live_orders():
+            if order.is_live and end_if_ending(order, book, registry, journal):
+                journal.note_long_work()
     outcome = indication(book, feature_level)
     if outcome.price is None and book.phase == AUCTION:
         journal.auction_event(AUCTION_UNCROSSED, book, NO_INDICATION)
@@ -73,6 +76,7 @@ def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal, feature_
     left_over = [*book.bids.unpriced, *book.asks.unpriced, *book.until_uncross.values()]
     for order in sorted(left_over, key=lambda order: order.order_id):
         end_order(order, CANCELED, why_it_cannot_rest(order), book, registry, journal)
+        journal.note_long_work()
 
 
 def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Journal) -> int:
@@ -110,6 +114,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
             if order.leaves_quantity == 0:
                 book.until_uncross.pop(order.order_id, None)
         total += quantity
+        journal.note_long_work()
 
 
 def first_at(side: BookSide, price: int) -> Order | None:
@@ -119,40 +124,59 @@ def first_at(side: BookSide, price: int) -> Order | None:
     return side.best.head if side.best is not None and side.best.rank <= price * side.sign else None
 
 
-class _Walk:
-    """Goes through one side of the book, the best price first. It has the last step taken and the next one.
+class _Step(NamedTuple):
+    """All that waits at one price, and what waits before it at better ones."""
 
-    A step is all that waits at one price. `quantity` is the sum of the steps taken. Orders without a price count as
-    orders at `farthest`, the highest possible bid or the lowest possible ask. After the last step, the next price is
-    `end`.
+    price: int
+    before: int
+    quantity: int
+
+
+@final
+class _Curve:
+    """One side of the book as steps, the best price first.
+
+    Orders without a price count as orders at `farthest`, the highest possible bid or the lowest possible ask. After the
+    last step, the price is `end`.
     """
 
-    __slots__ = ("_steps", "next_price", "next_quantity", "price", "quantity")
+    __slots__ = ("_end", "_farthest", "_side")
 
     def __init__(self, side: BookSide, *, farthest: int, end: int) -> None:
-        self._steps = _steps(side, farthest, end)
-        self.price = end
-        self.quantity = 0
-        self.next_price, self.next_quantity = next(self._steps)
+        self._side = side
+        self._farthest = farthest
+        self._end = end
 
-    def take(self) -> None:
-        self.price = self.next_price
-        self.quantity += self.next_quantity
-        self.next_price, self.next_quantity = next(self._steps)
+    @property
+    def total(self) -> int:
+        return self._side.unpriced.total + self._side.tree.root.total
+
+    def step_at(self, quantity: int) -> _Step:
+        """The step with which the side has this quantity. O(log levels)."""
+        unpriced, best = self._side.unpriced.total, self._side.best
+        at_farthest = unpriced + (best.total if best is not None and best.price == self._farthest else 0)
+        if quantity <= at_farthest:
+            return _Step(self._farthest, 0, at_farthest)
+        level, before = self._side.tree.reached_by(quantity - unpriced)
+        if isinstance(level, PriceLevel):
+            return _Step(level.price, unpriced + before, level.total)
+        return _Step(self._end, unpriced + before, 0)
+
+    def step_after(self, step: _Step) -> _Step:
+        return self.step_at(step.before + step.quantity + 1)
 
 
-def _steps(side: BookSide, farthest: int, end: int) -> Iterator[tuple[int, int]]:
-    levels = side.best_levels()
-    if side.unpriced.head is not None:
-        quantity = side.unpriced.quantity
-        level = side.best
-        if level is not None and level.price == farthest:
-            quantity += level.quantity + level.hidden_quantity
-            next(levels)
-        yield farthest, quantity
-    for level in levels:
-        yield level.price, level.quantity + level.hidden_quantity
-    yield end, 0
+def _most_traded(demand: _Curve, supply: _Curve) -> int:
+    """The largest quantity at which the bid is still at least the ask. Each try settles at least one whole step."""
+    least, most = 0, min(demand.total, supply.total)
+    while least < most:
+        middle = (least + most + 1) // 2
+        bid, ask = demand.step_at(middle), supply.step_at(middle)
+        if bid.price >= ask.price:
+            least = min(bid.before + bid.quantity, ask.before + ask.quantity)
+        else:
+            most = max(bid.before, ask.before)
+    return least
 
 
 def _candidates(book: OrderBook, clears: bool) -> tuple[int, int]:
@@ -171,52 +195,39 @@ def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
     """
     tick = book.instrument.tick_size
     lowest_price, highest_price = _candidates(book, clears)
-    demand = _Walk(book.bids, farthest=highest_price, end=lowest_price - tick)
-    supply = _Walk(book.asks, farthest=lowest_price, end=highest_price + tick)
-    if demand.next_price < supply.next_price:
+    demand = _Curve(book.bids, farthest=highest_price, end=lowest_price - tick)
+    supply = _Curve(book.asks, farthest=lowest_price, end=highest_price + tick)
+    traded = _most_traded(demand, supply)
+    if traded == 0:
         return None
-    demand.take()
-    supply.take()
-    while True:
-        # Whoever has less takes one more step, as long as that one can trade; so what can trade grows until it is most.
-        if demand.quantity < supply.quantity and demand.next_price >= supply.price:
-            demand.take()
-        elif supply.quantity < demand.quantity and supply.next_price <= demand.price:
-            supply.take()
-        elif demand.quantity == supply.quantity and demand.next_price >= supply.next_price:
-            demand.take()
-            supply.take()
-        else:
-            break
-    bought, sold = demand.quantity, supply.quantity
+    bid, ask = demand.step_at(traded), supply.step_at(traded)
+    next_bid, next_ask = demand.step_after(bid), supply.step_after(ask)
+    bought, sold = next_bid.before, next_ask.before
     # Below the one and above the other price, D or S is another: at these two and between, all is as it is now.
-    lowest = max(supply.price, demand.next_price + tick)
-    highest = min(demand.price, supply.next_price - tick)
+    lowest = max(ask.price, next_bid.price + tick)
+    highest = min(bid.price, next_ask.price - tick)
     if lowest <= highest:
         # A part of the last step of the larger side is left over. Its limit is the price, if it has one.
-        if clears and bought > sold and book.bids.reaches(demand.price):
-            lowest = demand.price
-        elif clears and sold > bought and book.asks.reaches(supply.price):
-            highest = supply.price
+        if clears and bought > sold and book.bids.reaches(bid.price):
+            lowest = bid.price
+        elif clears and sold > bought and book.asks.reaches(ask.price):
+            highest = ask.price
         price = _choose(lowest, highest, book, clears)
         return None if price is None else _Clearing(price, bought, sold)
 
     # As much is bought as sold, but the next bid and the next ask stand a tick apart: every price has one of them.
     highest_with_bid, lowest_with_ask = highest, lowest
-    lowest, highest = supply.price, demand.price
-    with_bid, with_ask = demand.next_quantity, supply.next_quantity
-    demand.take()
-    supply.take()
-    lowest = max(lowest, demand.next_price + tick) if with_bid <= with_ask else lowest_with_ask
-    highest = min(highest, supply.next_price - tick) if with_ask <= with_bid else highest_with_bid
+    with_bid, with_ask = next_bid.quantity, next_ask.quantity
+    lowest = max(ask.price, demand.step_after(next_bid).price + tick) if with_bid <= with_ask else lowest_with_ask
+    highest = min(bid.price, supply.step_after(next_ask).price - tick) if with_ask <= with_bid else highest_with_bid
     if clears:  # That bid and that ask are both left over.
         lowest, highest = max(lowest, highest_with_bid), min(highest, lowest_with_ask)
     price = _choose(lowest, highest, book, clears)
     if price is None:
         return None
     if price <= highest_with_bid:
-        return _Clearing(price, demand.quantity, sold)
-    return _Clearing(price, bought, supply.quantity)
+        return _Clearing(price, bought + with_bid, sold)
+    return _Clearing(price, bought, sold + with_ask)
 
 
 def _choose(lowest: int, highest: int, book: OrderBook, clears: bool) -> int | None:

@@ -1,4 +1,4 @@
-"""How an order ends before it is filled, and what the end or the trade of an order does to the others of its list.
+"""How orders end before they are filled, and what the end or the trade of an order does to the others of its list.
 
 At most one order of a list is in the book or arrives. So whoever goes through the book never loses an order here.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raftbook.vocabulary.codes import CANCELED, NONE, ORDER_CANCELED
+from raftbook.vocabulary.codes import CANCELED, EXPIRED, NONE, ORDER_CANCELED
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -34,6 +34,14 @@ def end_order(
     journal.order_event(ORDER_CANCELED, book, order, reason, prevented_by_order_id)
     if order.order_list is not None:
         end_others(order, status, reason, book, registry, journal, prevented_by_order_id)
+
+
+def end_if_ending(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> bool:
+    """An order that is ending gets its event now, ahead of its turn. Says whether it was one."""
+    reason = registry.why_ending(order) if registry.has_ending else None
+    if reason is not None:
+        end_order(order, EXPIRED if reason is Reason.EXPIRED else CANCELED, reason, book, registry, journal)
+    return reason is not None
 
 
 def end_others(

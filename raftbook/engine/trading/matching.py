@@ -9,8 +9,8 @@ rules are those of every price-time market (Nasdaq Equity 4, Rule 4757; CME's FI
 3. What cannot trade rests (a limit order that is good for longer than now) or is canceled: `ioc`, `no_liquidity` for a
    market order, and `fok`, which is all or nothing and therefore looks before it trades.
 
-Three things can stop an order before its quantity or its limit does: an order of its own account (self_trade.py), the
-protection of market orders, and the price band, whose breach turns continuous trading into an auction.
+Four things can stop an order before its quantity or its limit does: an order of its own account (self_trade.py), the
+protection of market orders, the limit on its matches, and the price band, whose breach starts an auction.
 
 A market order never rests while trading, whatever its time in force: `gtc` means the same as `ioc` (Binance spot
 reports its market orders as GTC, and they behave so). In an auction nothing trades, and every order waits.
@@ -18,15 +18,17 @@ reports its market orders as GTC, and they behave so). In an auction nothing tra
 
 from __future__ import annotations
 
+from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.trading.endings import end_order, tell_lists
+from raftbook.engine.trading.endings import end_if_ending, end_order, tell_lists
 from raftbook.engine.trading.limits import set_reach
-from raftbook.engine.trading.self_trade import available_to, prevent_self_trade, prevent_self_trades_in_auction
+from raftbook.engine.trading.self_trade import prevent_self_trade, prevent_self_trades_in_auction
 from raftbook.engine.trading.settlement import settle
 from raftbook.vocabulary.codes import (
     AUCTION,
+    CANCEL_OLDEST,
     CANCELED,
     FILLED,
     FOK,
@@ -37,7 +39,7 @@ from raftbook.vocabulary.codes import (
     ORDER_RESTATED,
     STOP,
 )
-from raftbook.vocabulary.types import MAX_INTEGER, Reason
+from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -56,8 +58,7 @@ _NO_LIQUIDITY: Final = Reason.NO_LIQUIDITY
 def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
     """Trade the order, then let its remainder rest or cancel it. In an auction, the order waits.
 
-    O(1) per trade, plus O(log levels) for each level that goes and for a remainder at a new price. `fok` looks ahead
-    first (`_can_fill`).
+    O(log levels) for each trade, and for the remainder. `fok` looks ahead first (`_why_it_cannot_fill`).
     """
     if book.phase == AUCTION:
         _gather(order, book, registry, journal)
@@ -67,16 +68,18 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Jour
     makers = book.opposite_of(order.side)
     if makers.best is not None and (order.price == NONE or makers.reaches(order.price)):
         limit_rank = set_reach(order.price, order.side, book)
-        if time_in_force == FOK and not _can_fill(order, makers, limit_rank, book):
-            _cancel_remainder(order, _BY_FOK, book, registry, journal)
-            return
+        if time_in_force == FOK:
+            obstacle = _why_it_cannot_fill(order, makers, limit_rank, book, registry)
+            if obstacle is not None:
+                _cancel_remainder(order, obstacle, book, registry, journal)
+                return
         stopped_by = _trade(order, makers, limit_rank, book, registry, journal)
         if order.leaves_quantity == 0:
             if order.status == OPEN:
                 _end_taker(order, book, registry, journal)
             return
         if stopped_by is not None:
-            if stopped_by is Reason.OUT_OF_RANGE:
+            if stopped_by is Reason.OUT_OF_RANGE or stopped_by is Reason.TOO_MANY_MATCHES:
                 _cancel_remainder(order, stopped_by, book, registry, journal)
                 return
             if stopped_by is Reason.VOLATILITY:
@@ -150,20 +153,26 @@ def _trade(
     """Trade with the first order at the best price until nothing is left, or nothing within reach.
 
     Returns what stopped the taker before its quantity and its limit did: `volatility` if the next trade would have left
-    the band, `out_of_range` if its notional would have left 64 bits (a maker's never does, see `_rest`), or
-    `market_protection`. Self-trade prevention closes the taker itself.
+    the band, `out_of_range` if its notional would have left 64 bits (a maker's never does, see `_rest`),
+    `too_many_matches`, or `market_protection`. Self-trade prevention closes the taker itself.
     """
     prevents = taker.self_trade_prevention != NO_PREVENTION
     settlement = book.listing.settlement
+    matches_left = registry.most_matches
     while taker.leaves_quantity > 0:
         level = makers.best
         if level is None:
             return None
         if level.rank > limit_rank:
             return Reason.MARKET_PROTECTION if taker.price == NONE else None
+        if matches_left == 0:
+            return Reason.TOO_MANY_MATCHES
+        matches_left -= 1
         price = level.price
         maker = level.head
         assert maker is not None, "an empty level stayed in the book"
+        if registry.has_ending and end_if_ending(maker, book, registry, journal):
+            continue
         if prevents and maker.account is taker.account:
             prevent_self_trade(taker, maker, book, registry, journal)
             if taker.status != OPEN:
@@ -201,31 +210,51 @@ def after_fill(
         journal.order_event(ORDER_RESTATED, book, order, Reason.ICEBERG_REFRESH, NONE)
 
 
-def _can_fill(taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) -> bool:
-    """Whether the whole quantity would trade now.
+def _why_it_cannot_fill(
+    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry
+) -> Reason | None:
+    """None if the whole quantity would trade now. It goes through the matches that `_trade` would have.
 
-    O(levels within reach), with self-trade prevention O(orders within reach); in either case no more than it needs.
+    O(log levels) if the book has too little within reach, and otherwise O(matches).
     """
-    prevents = taker.self_trade_prevention != NO_PREVENTION
-    needed: int = taker.leaves_quantity
-    notional: int = taker.notional
-    for rank in makers.ranks:
-        if rank > limit_rank:
-            return False
-        level = makers.levels[rank]
-        price: int = level.price
-        available, ends_here = level.quantity + level.hidden_quantity, False
-        if prevents:
-            available, ends_here = available_to(taker, level, needed)
-        if available and not book.lowest_trade <= price <= book.highest_trade:
-            return False
-        notional += price * min(needed, available)
-        needed -= available
-        if needed <= 0:
-            return notional <= MAX_INTEGER
-        if ends_here:
-            return False
-    return False
+    needed = taker.leaves_quantity
+    if not makers.has_within(needed, limit_rank):
+        return _BY_FOK
+    prevention, notional = taker.self_trade_prevention, taker.notional
+    matches_left = registry.most_matches
+    next_tips: deque[tuple[int, int]] = deque()  # What each iceberg of the level still hides, and its tip.
+    level = makers.best
+    while level is not None and level.rank <= limit_rank:
+        price, maker = level.price, level.head
+        while maker is not None or next_tips:
+            if matches_left == 0:
+                return Reason.TOO_MANY_MATCHES
+            matches_left -= 1
+            registry.looks += 1
+            if maker is None:
+                left, tip = next_tips.popleft()
+                shown: i64 = min(left, tip)
+            else:
+                order, maker = maker, maker.next
+                if registry.is_ending(order):
+                    continue
+                if prevention != NO_PREVENTION and order.account is taker.account:
+                    if prevention == CANCEL_OLDEST:
+                        continue
+                    return _BY_FOK
+                left, tip = order.leaves_quantity, order.display_quantity
+                shown = order.leaves_quantity - order.hidden_quantity
+            quantity = min(shown, needed)
+            if not (book.lowest_trade <= price <= book.highest_trade and product_fits(price, quantity, notional)):
+                return _BY_FOK
+            needed -= quantity
+            if needed == 0:
+                return None
+            notional += price * quantity
+            if left > shown:
+                next_tips.append((left - shown, tip))
+        level = level.worse
+    return _BY_FOK
 
 
 def _cancel_remainder(order: Order, reason: Reason, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:

@@ -7,6 +7,7 @@ and Binance (`cancel_newest` is their "expire taker", `cancel_oldest` their "exp
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.trading.endings import end_order, end_others
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.event_writer import Journal
-    from raftbook.engine.state.order import Order, PriceLevel
+    from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
 
@@ -68,42 +69,29 @@ def prevent_self_trade(taker: Order, maker: Order, book: OrderBook, registry: Or
 def prevent_self_trades_in_auction(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
     """The order is about to join an auction. It meets the orders of its account that it crosses, by their ids.
 
-    So no uncross finds two orders of one account that can trade. O(1) if it crosses no order at all, and
-    otherwise O(live orders of the account).
+    So no uncross finds two orders of one account that can trade. O(1) if it crosses no order at all. Otherwise it looks
+    at all orders that the account has on the other side, and is canceled if these are too many.
     """
     others = book.opposite_of(order.side)
     if others.unpriced.head is None and (
         others.best is None if order.price == NONE else not others.reaches(order.price)
     ):
         return
-    for own in list(order.account.open_orders.values()):
-        if own.symbol == order.symbol and own.side != order.side and own.status == OPEN and own.level is not None:
-            buy, sell = (order, own) if order.side == BUY else (own, order)
-            if NONE in (buy.price, sell.price) or buy.price >= sell.price:
-                prevent_self_trade(order, own, book, registry, journal)
-                if order.status != OPEN:
-                    return
+    groups = [group for group in registry.groups_of(order.account.name, order.symbol) if group.side != order.side]
+    count = sum([group.count for group in groups])
+    if count > registry.most_matches:
+        end_order(order, CANCELED, Reason.TOO_MANY_MATCHES, book, registry, journal)
+        return
+    registry.looks += count
+    crossed = [own for group in groups for own in group if own.level is not None and _cross(order, own)]
+    for own in sorted(crossed, key=attrgetter("order_id")):
+        if own.status == OPEN and not registry.is_ending(own):
+            prevent_self_trade(order, own, book, registry, journal)
+            if order.status != OPEN:
+                return
 
 
-def available_to(taker: Order, level: PriceLevel, needed: int) -> tuple[int, bool]:
-    """What this level has to trade for the taker, or enough of it, and whether prevention ends the look ahead there.
-
-    Own orders that would only be canceled do not count. In the other modes less than everything would trade at the
-    first of them. What waits ahead of it counts with what it shows, since the next tip of an iceberg joins the back.
-    O(orders that show as much as is needed).
-    """
-    ahead: int = 0
-    own: int = 0
-    is_barrier = taker.self_trade_prevention != CANCEL_OLDEST
-    for maker in level:
-        leaves: int = maker.leaves_quantity
-        hidden: int = maker.hidden_quantity
-        if maker.account is taker.account:
-            if is_barrier:
-                return ahead, True
-            own += leaves
-        else:
-            ahead += leaves - hidden
-            if ahead >= needed:
-                return ahead, False
-    return level.quantity + level.hidden_quantity - own, False
+def _cross(order: Order, other: Order) -> bool:
+    if NONE in (order.price, other.price):
+        return True
+    return order.price >= other.price if order.side == BUY else other.price >= order.price

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.instrument.contract import Contract, Exposure
-    from raftbook.engine.state.order import Account, Order, PriceLevel
+    from raftbook.engine.state.order import Account, Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
 
@@ -151,59 +151,56 @@ def at_market(
 ) -> tuple[int, Reason | None]:
     """How much of the quantity `wanted` a market order would trade now for this money, and why not more.
 
-    The reason is `insufficient_funds` if the book has more. It is `no_liquidity` or `market_protection` if the rest of
-    the money is enough for another lot at the last price. A buyer's money pays the fee too, a seller's does not.
+    The reason is `insufficient_funds` if the book has more. It is `no_liquidity`, `market_protection` or
+    `too_many_matches` if the rest of the money is enough for another lot at the last price. A buyer's money pays the
+    fee too, a seller's does not.
 
-    It looks at all that the order would meet, but not at own orders, unless they may trade with each other.
-
-    O(levels within reach), with own orders O(orders within reach); in either case no more than it needs.
+    It counts all that the order would meet, but not own orders, unless they may trade with each other. O(orders met).
     """
-    side, listing = request.side, book.listing
+    side, listing, registry = request.side, book.listing, request.registry
     limit_rank = set_reach(NONE, side, book)
-    account, prevention = request.known_account, request.self_trade_prevention
+    prevention = request.self_trade_prevention
     if prevention == NONE:
         prevention = listing.self_trade_prevention
-    is_mixed = prevention != NO_PREVENTION and account is not None and len(account.open_orders) > 0
+    own = None if prevention == NO_PREVENTION else request.known_account
     lot: int = listing.lot_size
-    factor: int = settlement.quote_factor
-    divisor: int = settlement.quote_divisor
     rate: int = 0
     if side != SELL and not settlement.pays_in_base(side):
         rate = fees.taker
     # The most that the trades may cost, so that the money pays the fee too.
     left = (MOST_FEE * (money + 1) - 1) // (MOST_FEE + rate)
     traded: int = 0
-    last_lot_cost: int = 0
+    last_price: int = 0
     reason = Reason.NO_LIQUIDITY
-    for level in book.opposite_of(side).best_levels():
-        if level.rank > limit_rank or traded == wanted:
-            reason = Reason.MARKET_PROTECTION
+    matches_left = registry.most_matches
+    level = book.opposite_of(side).best
+    order = None if level is None else level.head
+    while level is not None and order is not None and traded < wanted:
+        if level.rank > limit_rank or matches_left == 0:
+            reason = Reason.MARKET_PROTECTION if level.rank > limit_rank else Reason.TOO_MANY_MATCHES
             break
-        price: int = level.price
-        lot_cost = price * lot * factor // divisor
-        affordable = left // lot_cost * lot
-        offered = level.quantity + level.hidden_quantity
-        if is_mixed:
-            offered = _offered_by_others(level, account, min(affordable, wanted - traded))
-        if offered == 0:
-            continue
-        if not book.lowest_trade <= price <= book.highest_trade:
-            break
-        taken = min(offered, wanted - traded)
-        if taken > affordable:
-            return traded + affordable, Reason.INSUFFICIENT_FUNDS
-        traded += taken
-        left -= taken // lot * lot_cost
-        last_lot_cost = lot_cost
-    return traded, reason if traded < wanted and left >= last_lot_cost else None
-
-
-def _offered_by_others(level: PriceLevel, account: Account | None, enough: int) -> int:
-    """What orders of other accounts offer at this level. It stops counting at more than `enough`."""
-    offered: int = 0
-    for order in level:
-        if order.account is not account:
-            offered += order.leaves_quantity
-            if offered > enough:
+        matches_left -= 1
+        registry.looks += 1
+        if order.account is not own and not registry.is_ending(order):
+            if not book.lowest_trade <= level.price <= book.highest_trade:
                 break
-    return offered
+            last_price = level.price
+            offered: int = order.leaves_quantity
+            taken = min(offered, wanted - traded)
+            cost = _cost(settlement, last_price, taken)
+            if cost > left:
+                return traded + left // _cost(settlement, last_price, lot) * lot, Reason.INSUFFICIENT_FUNDS
+            traded += taken
+            left -= cost
+        order = order.next
+        if order is None:
+            level = level.worse
+            order = None if level is None else level.head
+    return traded, reason if traded < wanted and left >= _cost(settlement, last_price, lot) else None
+
+
+def _cost(settlement: Settlement, price: int, quantity: int) -> int:
+    """In units of the quote asset. It may be beyond 64 bits."""
+    factor: int = settlement.quote_factor
+    divisor: int = settlement.quote_divisor
+    return price * quantity * factor // divisor

@@ -3,16 +3,19 @@
 A stop watches the last trade price. When a command is finished, the lists whose entries are filled join a queue. So do
 the stops whose condition holds: the one that the price has passed furthest first, then by arrival. They run in turn,
 each to its end, as if they had just arrived. What their trades make due joins the queue behind them.
+
+A command runs only so many of them. The others go back to where they waited, and their book is *behind*: its stops and
+exits then run at the start of the next entries, and not after commands.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from operator import attrgetter, itemgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, final
 
 from raftbook.engine.state.order import Order
-from raftbook.engine.trading.endings import cancel_partner, end_order
+from raftbook.engine.trading.endings import cancel_partner, end_if_ending, end_order
 from raftbook.engine.trading.matching import arrive
 from raftbook.vocabulary.codes import (
     AUCTION,
@@ -28,6 +31,8 @@ from raftbook.vocabulary.codes import (
 from raftbook.vocabulary.types import Reason, row_of
 
 if TYPE_CHECKING:
+    from mypy_extensions import i64
+
     from raftbook.engine.state.event_writer import Journal
     from raftbook.engine.state.order import OrderList
     from raftbook.engine.state.order_book import Ladder, OrderBook
@@ -56,23 +61,52 @@ def start(orders: list[Order], book: OrderBook, registry: OrderRegistry, journal
 
 
 def run_due_orders(book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
-    """Run the exits that are due and the stops whose condition holds, until there are no more.
+    """Run the exits that are due and the stops whose condition holds, until there are no more, or no room for more.
 
     O(1) if there are none, else O(log stops) for each, and what it costs as an arriving order.
     """
-    if not (book.has_stops or book.due_lists) or book.phase not in (TRADING, AUCTION):
+    if not (book.has_stops or book.due_lists) or book.phase not in (TRADING, AUCTION) or book.place in journal.behind:
         return
-    queue = deque(_take_due(book, journal))
-    while queue:
-        due = queue.popleft()
+    queue = _Queue(book, journal)
+    queue.take_due()
+    while queue.waiting and journal.room > 0:
+        due = queue.waiting.popleft()
         if not isinstance(due, Order):
-            _activate(due, book, registry, journal)
-        elif due.status == UNTRIGGERED:  # Else the other order of its pair came first.
+            if not end_if_ending(due.orders[0], book, registry, journal):
+                _activate(due, book, registry, journal)
+        # If it is not untriggered, the other order of its pair came first.
+        elif due.status == UNTRIGGERED and not end_if_ending(due, book, registry, journal):
             due.status = OPEN
             journal.order_event(ORDER_TRIGGERED, book, due, None, NONE)
             cancel_partner(due, book, registry, journal)
             arrive(due, book, registry, journal)
-        queue += _take_due(book, journal)
+        queue.take_due()
+    if queue.waiting or (queue.places == 0 and _has_due(book)):
+        queue.put_back()
+        journal.behind[book.place] = book
+
+
+def run_books_behind(registry: OrderRegistry, journal: Journal) -> None:
+    """At the start of an entry."""
+    for place in sorted(journal.behind):
+        if journal.room > 0:
+            run_due_orders(journal.behind.pop(place), registry, journal)
+
+
+def _has_due(book: OrderBook) -> bool:
+    if book.due_lists or book.last_trade == NONE:
+        return len(book.due_lists) > 0
+    return (
+        _first_reached(book.stops_above, book.last_trade) is not None
+        or _first_reached(book.stops_below, book.last_trade) is not None
+        or book.buy_trail.reached(book.last_trade) is not None
+        or book.sell_trail.reached(book.last_trade) is not None
+    )
+
+
+def _first_reached(stops: Ladder, last_price: int) -> Order | None:
+    best = stops.best
+    return best.head if best is not None and best.rank <= last_price * stops.sign else None
 
 
 def _activate(order_list: OrderList, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
@@ -84,53 +118,77 @@ def _activate(order_list: OrderList, book: OrderBook, registry: OrderRegistry, j
     start(exits, book, registry, journal)
 
 
-def _take_due(book: OrderBook, journal: Journal) -> list[Order | OrderList]:
-    """What is due, in the order in which it runs. It waits no more."""
-    due: list[Order | OrderList] = []
-    if book.due_lists:
-        due += book.due_lists.values()
-        book.due_lists.clear()
-    if book.last_trade != NONE:
-        due += _take_elected(book, journal)
-    return due
+@final
+class _Queue:
+    """The stops and lists whose turn comes in this command. It takes at most as many as the command has room for."""
 
+    __slots__ = ("_best_prices", "_book", "_journal", "places", "waiting")
 
-def _take_elected(book: OrderBook, journal: Journal) -> list[Order]:
-    """Look at the last trade. The trailing stops whose stop price it has reached start to trail."""
-    last_price: int = book.last_trade
-    elected: list[tuple[tuple[int, int], Order]] = []
-    starting: list[Order] = []
-    for stop in _take_reached(book.stops_above, last_price) + _take_reached(book.stops_below, last_price):
-        if stop.tail is not None and stop.tail.trailing_percent != NONE:
-            starting.append(stop)
-        else:
-            elected.append((_turn(stop, stop.stop_price, last_price), stop))
-    if starting:
-        for stop in sorted(starting, key=attrgetter("arrival")):
-            stop.set_trailing_since(journal.time)
-            book.trail_of(stop).add(stop, last_price)
-            journal.order_event(ORDER_RESTATED, book, stop, Reason.TRAILING, NONE)
-    for trail in (book.buy_trail, book.sell_trail):
-        trail.follow(last_price)
-        while (reached := trail.reached(last_price)) is not None:
-            elected.append((_turn(reached, trail.trigger_price(reached), last_price), reached))
-            trail.remove(reached)
-    if len(elected) > 1:
-        elected.sort(key=itemgetter(0))
-    return [stop for _, stop in elected]
+    def __init__(self, book: OrderBook, journal: Journal) -> None:
+        self._book = book
+        self._journal = journal
+        self.places: i64 = max(0, journal.room)
+        self.waiting: deque[Order | OrderList] = deque()
+        self._best_prices: dict[int, int] = {}
+        """Of the stops that trailed, by order id."""
+
+    def take_due(self) -> None:
+        book = self._book
+        while book.due_lists and self.places > 0:
+            self.places -= 1
+            self.waiting.append(book.due_lists.popitem(last=False)[1])
+        if book.last_trade != NONE:
+            self._take_elected(book.last_trade)
+
+    def _take_elected(self, last_price: int) -> None:
+        """Look at the last trade. The trailing stops whose stop price it has reached start to trail."""
+        book, journal = self._book, self._journal
+        elected: list[tuple[tuple[int, int], Order]] = []
+        starting: list[Order] = []
+        for stop in self._take_reached(book.stops_above, last_price) + self._take_reached(book.stops_below, last_price):
+            if stop.tail is not None and stop.tail.trailing_percent != NONE:
+                starting.append(stop)
+            else:
+                elected.append((_turn(stop, stop.stop_price, last_price), stop))
+        if starting:
+            for stop in sorted(starting, key=attrgetter("arrival")):
+                stop.set_trailing_since(journal.time)
+                book.trail_of(stop).add(stop, last_price)
+                journal.order_event(ORDER_RESTATED, book, stop, Reason.TRAILING, NONE)
+        for trail in (book.buy_trail, book.sell_trail):
+            trail.follow(last_price)
+            while self.places > 0 and (reached := trail.reached(last_price)) is not None:
+                self.places -= 1
+                elected.append((_turn(reached, trail.trigger_price(reached), last_price), reached))
+                self._best_prices[reached.order_id] = trail.best_price(reached)
+                trail.remove(reached)
+        if len(elected) > 1:
+            elected.sort(key=itemgetter(0))
+        for _, stop in elected:
+            self.waiting.append(stop)
+
+    def _take_reached(self, stops: Ladder, last_price: int) -> list[Order]:
+        reached: list[Order] = []
+        while self.places > 0 and (stop := _first_reached(stops, last_price)) is not None:
+            self.places -= 1
+            stops.remove(stop)
+            reached.append(stop)
+        return reached
+
+    def put_back(self) -> None:
+        """Those that have not had their turn wait again, as they did before."""
+        book = self._book
+        while self.waiting:
+            due = self.waiting.pop()
+            if not isinstance(due, Order):
+                book.due_lists[due.list_id] = due
+                book.due_lists.move_to_end(due.list_id, last=False)
+            elif due.status == UNTRIGGERED and due.is_trailing:
+                book.trail_of(due).add(due, self._best_prices[due.order_id])
+            elif due.status == UNTRIGGERED:
+                book.stops_of(due).put_back(due.stop_price, due)
 
 
 def _turn(stop: Order, price: int, last_price: int) -> tuple[int, int]:
     """The lowest comes first: the stop whose price the last trade has passed furthest, then the earliest."""
     return -abs(last_price - price), stop.arrival
-
-
-def _take_reached(stops: Ladder, last_price: int) -> list[Order]:
-    reached: list[Order] = []
-    last_rank = last_price * stops.sign
-    while stops.best is not None and stops.best.rank <= last_rank:
-        stop = stops.best.head
-        assert stop is not None, "an empty level stayed among the stops"
-        stops.remove(stop)
-        reached.append(stop)
-    return reached

@@ -118,11 +118,16 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
                 return _LEVEL_FULL
     if book.listing.is_limited:
         refusal = beyond_limits(book, price, quantity, book.phase == TRADING and meets_book_at_price)
-        if refusal is None and (could_wait or request.place != NONE):
-            is_full = registry.has_too_many_open(request.account, book.symbol, max(0, request.place))
+        most = book.instrument.max_open_orders
+        if refusal is None and most is not None and (could_wait or request.place != NONE):
+            is_full = registry.in_book(request.account, book.symbol).count + max(0, request.place) >= most
             refusal = _TOO_MANY_OPEN if is_full else None
         if refusal is not None:
             return refusal
+    if row.is_stop and has(request, "trailing_percent"):
+        trailing_count = registry.in_book(request.account, book.symbol).trailing_count
+        if trailing_count >= registry.most_trailing:
+            return _TOO_MANY_TRAILING
     if request.post_only and meets_book_at_price and book.opposite_of(request.side).reaches(price):
         return _WOULD_TRADE
     if request.tail is not None and _would_trigger(request, terms, book):
@@ -195,7 +200,7 @@ def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -
 
 
 def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | None:
-    """Of an exit, or the largest that the order can trade for its amount. O(levels that it would trade with)."""
+    """Of an exit, or the largest that the order can trade for its amount. O(orders that it would meet)."""
     if request.is_exit:
         terms.keep_as_entered()
         terms.quantity = request.implied_quantity
@@ -216,6 +221,8 @@ def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | 
     if quantity == 0:
         if is_used_up:
             return _ONE_LOT_COSTS_MORE if buys else _ONE_LOT_BRINGS_MORE
+        if reason is Reason.TOO_MANY_MATCHES:
+            return _ONLY_OWN_ORDERS
         return _NOBODY_SELLS if buys else _NOBODY_BUYS
     if buys:
         terms.quantity = quantity
@@ -465,6 +472,14 @@ _EXPIRED: Final = Refusal(Reason.EXPIRED, "expire_time is not later than log tim
 _TOO_MANY_OPEN: Final = Refusal(
     Reason.TOO_MANY_OPEN_ORDERS,
     "the account has as many open orders as it may have here; cancel one, and enter this one under a new id",
+)
+_TOO_MANY_TRAILING: Final = Refusal(
+    Reason.TOO_MANY_OPEN_ORDERS,
+    "the account has as many trailing stops as it may have here; cancel one, and enter this one under a new id",
+)
+_ONLY_OWN_ORDERS: Final = Refusal(
+    Reason.TOO_MANY_MATCHES,
+    "all resting orders that one order may meet are of this account, or are being canceled; cancel yours, or try again",
 )
 _WOULD_TRADE: Final = Refusal(
     Reason.POST_ONLY_WOULD_TRADE, "the price crosses the book; enter a price that rests, or drop post_only"

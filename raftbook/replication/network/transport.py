@@ -326,20 +326,26 @@ class PeerConnection:
         self._decoder.expect(epoch=self._epoch, max_payload_size_bytes=self._limits.max_message_size_bytes)
         self.state = State.ESTABLISHED
         self.established_at_s = self._loop.time()
-        self._timer = self._loop.call_later(self._limits.idle_timeout_s / 4, self._watch)
+        self._watch_later()
         self._owner.connection_established(self, self.hello)
 
-    def _watch(self) -> None:
+    def _watch_later(self) -> None:
+        due_at_s = self._loop.time() + self._limits.idle_timeout_s / 4
+        self._timer = self._loop.call_at(due_at_s, self._watch, due_at_s)
+
+    def _watch(self, due_at_s: float) -> None:
         """Four times in `idle_timeout_s`: see whether the other end lives, and show that this one does."""
         now_s = self._loop.time()
         interval_s = self._limits.idle_timeout_s / 4
+        # The time in which this process stood still does not count. The other end may have had the same long entry.
+        self._received_at_s = min(now_s, self._received_at_s + max(0.0, now_s - due_at_s))
         if now_s - self._received_at_s >= self._limits.idle_timeout_s:
             self.close(f"nothing was received for {self._limits.idle_timeout_s} s")
             return
         # After a long pause of this process the keep-alive goes out before anything else can time out.
         if now_s - self._sent_at_s >= interval_s and not self._outgoing:
             self._write(self._peer_epoch, KEEP_ALIVE)
-        self._timer = self._loop.call_later(interval_s, self._watch)
+        self._watch_later()
 
     # Writing.
 

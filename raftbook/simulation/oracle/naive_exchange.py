@@ -45,6 +45,7 @@ from raftbook.simulation.oracle.naive_terms import (
     judge_list,
     judge_new_order,
     judge_replaced_order,
+    refuse_without_funds,
 )
 from raftbook.vocabulary import commands, decode_command
 from raftbook.vocabulary.commands import Command, Entry, LoggedCommand, NewList, NewOrder
@@ -97,7 +98,7 @@ class NaiveExchange(FundedRecords):
 
         Steps and expired orders go before. Payouts and the indications of auctions follow.
         """
-        self.log_index, self.event_count = log_index, 0
+        self.log_index, self.event_count, self.looks = log_index, 0, 0
         self.tape, self.touched = [], set()
         self._go_to(max(self.time, entry.timestamp))
         executions = self._of_the_entry()
@@ -105,6 +106,9 @@ class NaiveExchange(FundedRecords):
             self.is_first_run = not self._executed
             for sequence, command in enumerate(run.commands, run.first_sequence):
                 is_next = sequence == 1 or (run.origin, sequence - 1) in self._executed
+                is_full = self.event_count >= self.limits.entry_events or self.looks >= self.limits.entry_looks
+                if isinstance(entry, commands.DivisibleEntry) and is_full:
+                    break
                 if is_next and (run.origin, sequence) not in self._executed:
                     self._executed.add((run.origin, sequence))
                     executions.append(self._execute(run.origin, sequence, command))
@@ -128,10 +132,14 @@ class NaiveExchange(FundedRecords):
         times += [account.cancel_at for account in self.accounts.values()]
         times += self.sessions.forget_times().values()
         times += times_of_steps(self)
-        times += [self.time] if self.money.unpaid() else []
-        return min((time for time in times if time is not None), default=None)
+        has_work = self.money.unpaid() or any(book.is_behind for book in self.books.values())
+        times += [self.time] if has_work or any(order.ends_with for order in self.live()) else []
+        return min((max(time, self.time) for time in times if time is not None), default=None)
 
     def _go_to(self, time: int) -> None:
+        over = sorted([refusal for refusal in self._refusals if refusal[2] < time], key=lambda refusal: refusal[2])
+        for refusal in over[: self.room]:
+            self._refusals.remove(refusal)
         while (due := next_step(self)) is not None and due[0] <= time:
             self.time, step, book = due
             if step is not Step.PHASE or book.status is not TradingStatus.HALTED:  # That is no step (rule 44).
@@ -142,11 +150,19 @@ class NaiveExchange(FundedRecords):
         for book in self.books.values():
             book.stepped_until = time
         self._expire(time)
+        for book in self.books.values():
+            if book.is_behind and self.room > 0:
+                book.is_behind = False
+                run_queue(self, book)
+        for order in self.live():
+            if order.ends_with is not None and self.room > 0:
+                self.cancel(order, order.ends_with)
         self.sessions.forget_idle()
 
     def _expire(self, until: int) -> None:
+        self.expired_until = until
         for order in sorted(self.live(), key=lambda order: (order.expire_time or 0, order.order_id)):
-            if order.expire_time is not None and order.expire_time <= until:
+            if order.expire_time is not None and order.expire_time <= until and self.room > 0:
                 self.cancel(order, Reason.EXPIRED, status=OrderStatus.EXPIRED)
         for account in sorted(self.accounts.values(), key=lambda account: (account.cancel_at or 0, account.account)):
             if account.cancel_at is not None and account.cancel_at <= until:
@@ -336,7 +352,7 @@ class NaiveExchange(FundedRecords):
                 if isinstance(command, NewList)
                 else [judge_new_order(self, book, command)]
             )
-            self.money.refuse_without_funds(orders)
+            refuse_without_funds(self, orders)
         except RefusedError as refused:
             self._remember_refusal(command, refused.reason)
             raise
@@ -376,9 +392,11 @@ class NaiveExchange(FundedRecords):
 
     def _refuse_again(self, command: NewOrder | NewList) -> None:
         """A copy of an order that was refused, while the time of any copy answered so far has not passed."""
-        self._refusals = [refusal for refusal in self._refusals if self.time <= refusal[2]]
         for place, (refused, reason, last_moment) in enumerate(self._refusals):
             if _id_of(refused) == _id_of(command) and content_of(refused) == content_of(command):
+                if last_moment < self.time:
+                    del self._refusals[place]
+                    return
                 self._refusals[place] = (refused, reason, max(last_moment, command.not_after or 0))
                 raise RefusedError(reason, duplicate=True)
 
@@ -393,11 +411,13 @@ class NaiveExchange(FundedRecords):
             self._refusals.remove(min(self._refusals, key=lambda refusal: refusal[2]))
 
     def _forget_refusals(self, accepted: NewOrder) -> None:
-        self._refusals = [
+        kept = [
             refusal
             for refusal in self._refusals
             if _id_of(refusal[0]) != _id_of(accepted) or _generation(refusal[0]) > _generation(accepted)
         ]
+        self.looks += 100 * (len(self._refusals) - len(kept))
+        self._refusals = kept
 
     # Changes and cancels.
 
@@ -410,6 +430,7 @@ class NaiveExchange(FundedRecords):
     def _replace_order(self, command: commands.ReplaceOrder) -> NaiveOrder:
         self._refuse_blocked(command.account)
         order = self._live_order(command)
+        refuse_unless(self.why_ending(order) is None, Reason.UNKNOWN_ORDER)
         wanted = judge_replaced_order(self, order, command)
         if wanted.quantity <= order.filled_quantity:
             self.cancel(order, Reason.REPLACED_TO_ZERO)
@@ -447,12 +468,12 @@ class NaiveExchange(FundedRecords):
         account, symbol, side, _ = command
         if symbol is not None:
             refuse_unless(self._running(symbol).takes_cancels, Reason.INSTRUMENT_CLOSED)
-        live_count = len(self.live(account))
-        for order in self.live(account):
-            is_named = symbol in (None, order.command.symbol) and side in (None, order.command.side)
-            if is_named and self.book_of(order).takes_cancels:
-                self.cancel(order, Reason.MASS_CANCEL)
-        canceled_count = live_count - len(self.live(account))
+        named = [
+            order
+            for order in self.live(account)
+            if symbol in (None, order.command.symbol) and side in (None, order.command.side)
+        ]
+        canceled_count = self.cancel_many([one for one in named if self.book_of(one).takes_cancels], Reason.MASS_CANCEL)
         self.tell(MassCanceled, EventKind.MASS_CANCELED, account, symbol, side, canceled_count)
 
     def _add_instrument(self, command: commands.AddInstrument) -> None:
@@ -510,8 +531,7 @@ class NaiveExchange(FundedRecords):
     # Accounts.
 
     def _cancel_account(self, account: str, reason: Reason) -> None:
-        for order in self.live(account):
-            self.cancel(order, reason)
+        self.cancel_many(self.live(account), reason)
 
     def _change_account(self, name: str, **changes: Any) -> None:
         record = self.accounts[name] = self.account(name)._replace(**changes)

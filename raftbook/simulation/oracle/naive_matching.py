@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from operator import attrgetter
 
@@ -38,8 +38,8 @@ def arrive(records: NaiveRecords, order: NaiveOrder) -> None:
         _rest(records, order)
     elif order.command.post_only and book.makers_for(order):
         records.cancel(order, Reason.POST_ONLY_WOULD_TRADE)
-    elif order.command.time_in_force is TimeInForce.FOK and not _could_fill(book, order):
-        records.cancel(order, Reason.FOK)
+    elif order.command.time_in_force is TimeInForce.FOK and (reason := _why_it_cannot_fill(records, order)):
+        records.cancel(order, reason)
     else:
         _take(records, book, order)
 
@@ -47,11 +47,20 @@ def arrive(records: NaiveRecords, order: NaiveOrder) -> None:
 def _take(records: NaiveRecords, book: NaiveBook, order: NaiveOrder) -> None:
     last_price, best_price = book.last_price, None
     stopped_by: Reason | None = None
+    matches = 0
     while order.leaves_quantity > 0 and (makers := book.makers_for(order)):
         maker, price = makers[0], makers[0].limit
         best_price = best_price or price
         quantity = min(maker.visible_quantity, order.leaves_quantity)
         stopped_by = obstacle(book, order, maker, best_price, last_price)
+        matches += 1
+        if stopped_by is not Reason.MARKET_PROTECTION:
+            if matches > records.limits.matches:
+                records.cancel(order, Reason.TOO_MANY_MATCHES)
+                return
+            if records.end_if_ending(maker):
+                stopped_by = None
+                continue
         if stopped_by is Reason.SELF_TRADE:
             stopped_by = None
             _prevent(records, maker, order)
@@ -83,38 +92,58 @@ def _why_it_cannot_stay(order: NaiveOrder) -> Reason:
     return Reason.IOC if is_ioc else Reason.NO_LIQUIDITY
 
 
-def _could_fill(book: NaiveBook, order: NaiveOrder) -> bool:
-    """Whether all of an order would trade: what `_take` does, played with copies."""
-    taker, queue = replace(order), [replace(maker) for maker in book.makers_for(order)]
-    best_price = queue[0].limit if queue else 0
+def _why_it_cannot_fill(records: NaiveRecords, order: NaiveOrder) -> Reason | None:
+    """None if all of an order would trade: what `_take` does, played with copies."""
+    book = records.book_of(order)
+    taker, makers = replace(order), book.makers_for(order)
+    best_price, protection = makers[0].limit if makers else 0, book.instrument.market_protection
+    queue = [replace(maker) for maker in makers if order.price or is_inside(maker.limit, best_price, protection)]
+    if sum(maker.leaves_quantity for maker in queue) < taker.leaves_quantity:
+        return Reason.FOK
+    matches = 0
     while queue and taker.leaves_quantity > 0:
         maker = queue.pop(0)
+        if matches == records.limits.matches:
+            return Reason.TOO_MANY_MATCHES
+        matches += 1
+        records.looks += 1
         stopped_by = obstacle(book, taker, maker, best_price, book.last_price)
-        if stopped_by is Reason.SELF_TRADE and taker.self_trade_prevention is SelfTradePrevention.CANCEL_OLDEST:
+        if records.why_ending(maker) or (
+            stopped_by is Reason.SELF_TRADE and taker.self_trade_prevention is SelfTradePrevention.CANCEL_OLDEST
+        ):
             continue
         quantity = min(maker.visible_quantity, taker.leaves_quantity)
         if stopped_by is not None or taker.notional + quantity * maker.limit > LARGEST:
-            return False
+            return Reason.FOK
         maker.take(quantity, maker.limit)
         taker.take(quantity, maker.limit)
         if maker.leaves_quantity > 0:
             maker.tip = maker.full_tip
             level = [other for other in queue if other.price == maker.price]
             queue.insert(len(level), maker)
-    return taker.leaves_quantity == 0
+    return None if taker.leaves_quantity == 0 else Reason.FOK
 
 
-def within_reach(book: NaiveBook, order: NaiveOrder) -> tuple[list[NaiveOrder], Reason]:
-    """Those that a market order could trade with as the book stands, the best first, and why there are no more."""
+def within_reach(
+    records: NaiveRecords, order: NaiveOrder, is_enough: Callable[[list[NaiveOrder]], bool]
+) -> tuple[list[NaiveOrder], Reason]:
+    """Those that a market order could trade with, the best first, until they are enough; and why there are no more."""
+    book = records.book_of(order)
     found: list[NaiveOrder] = []
     makers = book.makers_for(order)
-    for maker in makers:
+    for matches, maker in enumerate(makers):
         stopped_by = obstacle(book, order, maker, makers[0].limit, book.last_price)
-        if stopped_by is None:
-            found.append(maker)
-        elif stopped_by is Reason.MARKET_PROTECTION:
+        if stopped_by is Reason.MARKET_PROTECTION:
             return found, stopped_by
-        elif stopped_by is not Reason.SELF_TRADE:
+        if matches == records.limits.matches:
+            return found, Reason.TOO_MANY_MATCHES
+        records.looks += 1
+        if stopped_by is Reason.SELF_TRADE or records.why_ending(maker):
+            continue
+        if stopped_by is not None:
+            break
+        found.append(maker)
+        if is_enough(found):
             break
     return found, Reason.NO_LIQUIDITY
 
@@ -172,16 +201,30 @@ def _after_trade(records: NaiveRecords, order: NaiveOrder) -> None:
         records.tell_order(EventKind.ORDER_RESTATED, order, Reason.ICEBERG_REFRESH)
 
 
+def _meet_own_orders(records: NaiveRecords, book: NaiveBook, order: NaiveOrder) -> None:
+    others = [other for other in book.resting if other.buys != order.buys]
+    crossed = [other for other in others if other.price is None or order.accepts(other.price)]
+    own = [
+        other
+        for other in records.live(order.command.account)
+        if records.book_of(other) is book and other.buys != order.buys and other.ends_with is None
+    ]
+    if crossed and len(own) > records.limits.matches:
+        records.cancel(order, Reason.TOO_MANY_MATCHES)
+    elif crossed:
+        records.looks += len(own)
+        for other in own:
+            if order.is_live and other.is_live and other in crossed and records.why_ending(other) is None:
+                _prevent(records, other, order)
+
+
 def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
     """What cannot rest is canceled: a sell that was paid more than it asked for, a stop that finds too much there."""
     book = records.book_of(order)
     if book.status is TradingStatus.AUCTION and book.instrument.self_trades is not None:
-        for other in sorted(book.resting, key=lambda other: other.order_id):
-            is_own = other.command.account == order.command.account and other.buys != order.buys
-            if is_own and other.is_live and (other.price is None or order.accepts(other.price)):
-                _prevent(records, other, order)
-                if not order.is_live:
-                    return
+        _meet_own_orders(records, book, order)
+        if not order.is_live:
+            return
     level_is_too_large = order.price is not None and book.level_quantity(order) > LARGEST
     if order.largest_notional() > LARGEST or level_is_too_large:
         records.cancel(order, Reason.OUT_OF_RANGE)
@@ -196,48 +239,82 @@ def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
 
     A filled entry stands in the queue for its exits.
     """
-    queue: list[NaiveOrder] = []
-    while book.status in (TradingStatus.TRADING, TradingStatus.AUCTION):
-        queue += book.filled_entries + _triggered(records, book)
+    if book.is_behind or book.status not in (TradingStatus.TRADING, TradingStatus.AUCTION):
+        return
+    if not (book.untriggered or any(map(records.others, book.filled_entries))):
         book.filled_entries = []
-        if not queue:
+        return
+    queue: list[NaiveOrder] = []
+    places = max(0, records.room)
+    while True:
+        entries = [entry for entry in book.filled_entries if records.others(entry)]
+        queue, book.filled_entries = queue + entries[:places], entries[places:]
+        stops, places = _triggered(records, book, max(0, places - len(entries)))
+        queue += stops
+        if not queue or records.room <= 0:
             break
-        order = queue.pop(0)
-        if order.status is OrderStatus.FILLED:
-            exits = records.others(order)
+        _take_turn(records, queue.pop(0))
+    book.filled_entries[:0] = [order for order in queue if order.status is OrderStatus.FILLED]
+    book.untriggered += [order for order in queue if order.status is OrderStatus.UNTRIGGERED]
+    book.is_behind = len(queue + book.filled_entries) > 0 or any(_is_due(book, stop) for stop in book.untriggered)
+
+
+def _is_due(book: NaiveBook, stop: NaiveOrder) -> bool:
+    """Whether the last trade triggers the stop, or lets it start to trail."""
+    last = book.last_price
+    if last is None:
+        return False
+    if stop.trailing_since is None:
+        return stop.stop_price is None or stop.is_reached(last)
+    return last >= book.trigger_price(stop) if stop.buys else last <= book.trigger_price(stop)
+
+
+def _take_turn(records: NaiveRecords, order: NaiveOrder) -> None:
+    if order.status is OrderStatus.FILLED:
+        exits = records.others(order)
+        if not records.end_if_ending(exits[0]):
             for one in exits:
                 one.status = OrderStatus.UNTRIGGERED if one.command.order_type in STOPS else OrderStatus.OPEN
                 records.tell_order(EventKind.ORDER_ACTIVATED, one)
             start(records, exits)
-        elif order.is_live:
-            order.status = OrderStatus.OPEN
-            records.tell_order(EventKind.ORDER_TRIGGERED, order)
-            records.end(records.other_of_pair(order), Reason.OCO)
-            arrive(records, order)
+    elif order.is_live and not records.end_if_ending(order):
+        order.status = OrderStatus.OPEN
+        records.tell_order(EventKind.ORDER_TRIGGERED, order)
+        records.end(records.other_of_pair(order), Reason.OCO)
+        arrive(records, order)
 
 
-def _triggered(records: NaiveRecords, book: NaiveBook) -> list[NaiveOrder]:
-    """Every stop looks at the last trade. Those that are triggered leave the others, in the order of their turns."""
+def _triggered(records: NaiveRecords, book: NaiveBook, places: int) -> tuple[list[NaiveOrder], int]:
+    """Every stop looks at the last trade. Those that are triggered leave the others, in the order of their turns.
+
+    Each of them takes one of the places, and so does each that starts to trail. Also returns the places that are left.
+    """
     last = book.last_price
     if last is None:
-        return []
-    found: list[tuple[int, int, NaiveOrder]] = []
-    for stop in sorted(book.untriggered, key=attrgetter("arrival")):
-        if stop.trailing_since is not None:
-            stop.best = min(stop.best, last) if stop.buys else max(stop.best, last)
-            price = book.trigger_price(stop)
-            if last >= price if stop.buys else last <= price:
-                found.append((-abs(price - last), stop.arrival, stop))
-        elif stop.stop_price is not None and not stop.is_reached(last):
-            continue
-        elif stop.trailing:
+        return [], places
+    reached = [stop for stop in book.untriggered if stop.trailing_since is None and _is_due(book, stop)]
+    reached.sort(key=lambda stop: (not stop.waits_above, -abs((stop.stop_price or 0) - last), stop.arrival))
+    reached = reached[:places]
+    for stop in sorted(reached, key=attrgetter("arrival")):
+        if stop.trailing:
             stop.trailing_since, stop.best = records.time, last
             records.tell_order(EventKind.ORDER_RESTATED, stop, Reason.TRAILING)
-        else:
-            found.append((-abs((stop.stop_price or 0) - last), stop.arrival, stop))
-    for _, _, stop in found:
+    passed: list[NaiveOrder] = []
+    for stop in book.untriggered:
+        if stop.trailing_since is not None:
+            stop.best = min(stop.best, last) if stop.buys else max(stop.best, last)
+            if _is_due(book, stop):
+                passed.append(stop)
+
+    def distance(stop: NaiveOrder) -> int:
+        return abs((book.trigger_price(stop) if stop.trailing else stop.stop_price or 0) - last)
+
+    passed.sort(key=lambda stop: (not stop.buys, -distance(stop), -abs(stop.best - last), stop.trailing, stop.arrival))
+    passed = passed[: places - len(reached)]
+    found = [stop for stop in reached if not stop.trailing] + passed
+    for stop in found:
         book.untriggered.remove(stop)
-    return [stop for _, _, stop in sorted(found)]
+    return sorted(found, key=lambda stop: (-distance(stop), stop.arrival)), places - len(reached) - len(passed)
 
 
 # Auctions.
@@ -338,6 +415,9 @@ def _demand_and_supply(orders: Sequence[NaiveOrder], price: int) -> tuple[int, i
 
 def uncross(records: NaiveRecords, book: NaiveBook) -> None:
     """Whatever can trade at one price does; those that waited for this alone are canceled."""
+    for order in records.live() if has_work(book) else ():
+        if order.is_live and records.book_of(order) is book:
+            records.end_if_ending(order)
     auction = auction_of(book, records.feature_level)
     if auction.price is None and book.status is TradingStatus.AUCTION:
         _tell_uncrossed(records, book, auction)
@@ -348,6 +428,11 @@ def uncross(records: NaiveRecords, book: NaiveBook) -> None:
     for order in sorted(book.resting, key=lambda order: order.order_id):
         if book.waits_for_uncross(order):
             records.cancel(order, _why_it_cannot_stay(order))
+
+
+def has_work(book: NaiveBook) -> bool:
+    """Whether an uncross would trade or cancel something."""
+    return any(map(book.waits_for_uncross, book.resting)) or any(book.makers_for(order) for order in book.resting)
 
 
 def _tell_uncrossed(records: NaiveRecords, book: NaiveBook, auction: Indication) -> None:

@@ -200,6 +200,8 @@ class NaiveMoney:
 
     def pay_holders(self) -> None:
         for contract, account in self.unpaid()[:1_000]:
+            if any(order.command.symbol == contract.instrument.symbol for order in self._records.live()):
+                break
             instrument, told = contract.instrument, contract.told_position(account, None)
             del contract.positions[account]
             asset = instrument.quote_asset or ""

@@ -32,6 +32,7 @@ from raftbook.vocabulary.events import (
 from raftbook.vocabulary.records import NO_SCHEDULE, AccountRecord, Instrument, Schedule
 from raftbook.vocabulary.types import (
     LIVE_STATUSES,
+    NO_WORK_LIMITS,
     EventKind,
     ListType,
     Number,
@@ -43,6 +44,7 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
     Trigger,
+    WorkLimits,
 )
 
 LARGEST: Final = 2**63 - 1
@@ -97,7 +99,8 @@ class NaiveOrder:
     `tip` is what the book shows of an iceberg, and None for every other order and while it is in no book. `fees` are
     (maker, taker) where orders are backed by money. `best` is the best last trade that a trailing stop has seen.
     `runs_out` is why an order for an amount is canceled when it has traded its quantity. `costs` is what a market buy
-    holds when it arrives. `shown` is what the tape has told of it.
+    holds when it arrives. `shown` is what the tape has told of it. `ends_with` is the reason of a mass cancel that had
+    no room for it.
     """
 
     order_id: int
@@ -122,6 +125,7 @@ class NaiveOrder:
     runs_out: Reason | None = None
     costs: int = 0
     shown: int = 0
+    ends_with: Reason | None = None
 
     @property
     def is_live(self) -> bool:
@@ -146,8 +150,13 @@ class NaiveOrder:
         """Whether the condition of its stop price holds."""
         if last_price is None or self.stop_price is None:
             return False
+        return last_price >= self.stop_price if self.waits_above else last_price <= self.stop_price
+
+    @property
+    def waits_above(self) -> bool:
+        """A stop without a stop price waits for any last trade, as if above the price 0."""
         trigger = self.command.trigger or (Trigger.ABOVE if self.buys else Trigger.BELOW)
-        return last_price >= self.stop_price if trigger is Trigger.ABOVE else last_price <= self.stop_price
+        return self.stop_price is None or trigger is Trigger.ABOVE
 
     @property
     def leaves_quantity(self) -> int:
@@ -244,6 +253,7 @@ class NaiveBook:
     stepped_until: int = 0
     volatile_since: int | None = None
     is_halted_in_volatility: bool = False
+    is_behind: bool = False
 
     @property
     def takes_cancels(self) -> bool:
@@ -296,6 +306,7 @@ class NaiveRecords(ABC):
 
     `events` are those of the execution under way. `event_count` counts those of the entry.
     `tape` has the records of the entry, and `touched` the symbols whose sequence it has raised.
+    `looks` counts the orders at which it has looked ahead. Expiries apply up to `expired_until`.
     """
 
     def __init__(self, closed_orders_kept: int, feature_level: int) -> None:
@@ -315,6 +326,18 @@ class NaiveRecords(ABC):
         self.tape: list[Record] = []
         self.touched: set[str] = set()
         self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
+        self.work_limits = WorkLimits()
+        self.looks = 0
+        self.expired_until = 0
+
+    @property
+    def limits(self) -> WorkLimits:
+        return self.work_limits if self.feature_level >= 5 else NO_WORK_LIMITS
+
+    @property
+    def room(self) -> int:
+        """For events of the command under way, or of the start of the entry."""
+        return self.limits.command_events - len(self.events)
 
     @abstractmethod
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
@@ -387,11 +410,32 @@ class NaiveRecords(ABC):
             self.end([order, *self.others(order)], reason, prevented_by, status)
 
     def cancel_orders_of(self, book: NaiveBook, reason: Reason) -> int:
-        """Returns their number."""
-        orders = [order for order in self.live() if self.book_of(order) is book]
-        for order in orders:
-            self.cancel(order, reason)
-        return len(orders)
+        return self.cancel_many([order for order in self.live() if self.book_of(order) is book], reason)
+
+    def cancel_many(self, orders: list[NaiveOrder], reason: Reason) -> int:
+        """Those for which there is no room end later. Returns how many have ended, or will."""
+        before = sum(order.ends_with is None for order in self.live())
+        for order in [order for order in orders if order.ends_with is None]:
+            if self.room > 0:
+                self.cancel(order, reason)
+            else:
+                order.ends_with = reason
+        return before - sum(order.ends_with is None for order in self.live())
+
+    def why_ending(self, order: NaiveOrder) -> Reason | None:
+        """Of a live order. The first order of its list that has a reason decides."""
+        for one in sorted([order, *self.others(order)], key=attrgetter("order_id")):
+            if one.expire_time is not None and one.expire_time <= self.expired_until:
+                return Reason.EXPIRED
+            if one.ends_with is not None:
+                return one.ends_with
+        return None
+
+    def end_if_ending(self, order: NaiveOrder) -> bool:
+        reason = self.why_ending(order)
+        if reason is not None:
+            self.cancel(order, reason, status=OrderStatus.EXPIRED if reason is Reason.EXPIRED else OrderStatus.CANCELED)
+        return reason is not None
 
     def end(
         self,

@@ -6,7 +6,7 @@ from enum import IntEnum, auto
 from itertools import pairwise
 
 from raftbook.simulation.oracle import naive_calendar as calendar
-from raftbook.simulation.oracle.naive_matching import change_status, run_queue, set_status, uncross
+from raftbook.simulation.oracle.naive_matching import change_status, has_work, run_queue, set_status, uncross
 from raftbook.simulation.oracle.naive_records import LARGEST, NaiveBook, NaiveRecords, refuse_unless
 from raftbook.vocabulary.commands import SetSchedule
 from raftbook.vocabulary.events import ScheduleEvent
@@ -78,7 +78,7 @@ def _steps_of(book: NaiveBook) -> list[tuple[int, Step]]:
     if schedule.phases is not None:
         times[Step.PHASE] = calendar.reached_at(schedule, calendar.phase_after(schedule, book.phase))
         every_s = calendar.phase_at(schedule, book.phase).every_s
-        if every_s is not None and book.status is TradingStatus.AUCTION and _has_work_for_a_batch(book):
+        if every_s is not None and book.status is TradingStatus.AUCTION and has_work(book):
             times[Step.BATCH] = calendar.batch_after(schedule, every_s, book.stepped_until)
     return [(time, step) for step, time in times.items() if time is not None]
 
@@ -90,12 +90,6 @@ def _end_of_volatility_auction(book: NaiveBook) -> int | None:
     return book.volatile_since + duration_s * calendar.SECOND
 
 
-def _has_work_for_a_batch(book: NaiveBook) -> bool:
-    if any(map(book.waits_for_uncross, book.resting)):
-        return True
-    return any(book.makers_for(order) for order in book.resting)
-
-
 def take_step(records: NaiveRecords, book: NaiveBook, step: Step) -> None:
     """Log time is the time of the step."""
     book.stepped_until = records.time
@@ -103,7 +97,7 @@ def take_step(records: NaiveRecords, book: NaiveBook, step: Step) -> None:
         case Step.PHASE:
             book.phase = calendar.phase_after(book.schedule, book.phase)
             _begin_phase(records, book)
-        case Step.BATCH if _has_work_for_a_batch(book):
+        case Step.BATCH if has_work(book):
             uncross(records, book)
         case Step.END_OF_VOLATILITY_AUCTION:
             set_status(records, book, TradingStatus.TRADING, Reason.SCHEDULE)

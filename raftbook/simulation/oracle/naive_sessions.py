@@ -192,9 +192,9 @@ class NaiveSessions:
         session.change(cancel_on_disconnect=False, ended_orderly=is_orderly)
         if before.open_orders == 0:
             session.change(idle_since=self._records.time)
-        for order in self._records.live() if before.cancel_on_disconnect else ():
-            if session.current_name(order.order_id) is not None:
-                self._records.cancel(order, Reason.DISCONNECTED)
+        if before.cancel_on_disconnect:
+            own = [order for order in self._records.live() if session.current_name(order.order_id) is not None]
+            self._records.cancel_many(own, Reason.DISCONNECTED)
 
     def forget_times(self) -> dict[NaiveSession, int]:
         idle = {session: session.record.idle_since for session in self.sessions}

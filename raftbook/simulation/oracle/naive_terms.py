@@ -91,8 +91,6 @@ def judge_new_order(
     if (amount := command.spend or command.proceeds) is not None:
         order.costs = money.units(book.instrument.quote_asset or "", amount)
         _set_quantity_for(records, order, order.costs)
-    elif costs_what_it_finds and not is_stop:
-        order.costs = _amount_of(records, order, order.quantity)
     elif earlier and command.quantity == NO_QUANTITY:
         entry = earlier[0]
         order.quantity = money.quantity_brought(entry) if entry.buys and book.instrument.fee_asset else entry.quantity
@@ -289,6 +287,10 @@ def _refuse_bad_terms(
     if before is None and (may_wait or earlier is not None) and instrument.max_open_orders is not None:
         waiting = [other for other in records.live(order.command.account) if records.book_of(other) is book]
         refuse_unless(len(waiting) + len(earlier or ()) < instrument.max_open_orders, Reason.TOO_MANY_OPEN_ORDERS)
+    if before is None and order.trailing:
+        trailing = [other for other in records.live(order.command.account) if other.trailing]
+        trailing_count = sum(records.book_of(other) is book for other in trailing)
+        refuse_unless(trailing_count < records.limits.trailing_stops, Reason.TOO_MANY_OPEN_ORDERS)
     if order.command.post_only and is_trading and not arrives_later:
         refuse_unless(not book.makers_for(order), Reason.POST_ONLY_WOULD_TRADE)
 
@@ -304,13 +306,14 @@ def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:
 def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) -> None:
     """The largest quantity that costs or brings at most this amount, found by halves."""
     book = records.book_of(order)
-    (makers, why_no_more), lot = within_reach(book, order), book.instrument.lot_size
-    refuse_unless(len(makers) > 0, Reason.NO_LIQUIDITY)
+    lot = book.instrument.lot_size
+    makers, why_no_more = within_reach(records, order, lambda found: _amount_of(records, order, found) > amount)
+    refuse_unless(len(makers) > 0, why_no_more if why_no_more is Reason.TOO_MANY_MATCHES else Reason.NO_LIQUIDITY)
     everything = sum(maker.leaves_quantity for maker in makers)
     least, most = 0, everything // lot
     while least < most:
         middle = (least + most + 1) // 2
-        if _amount_of(records, order, middle * lot) <= amount:
+        if _amount_of(records, order, makers, middle * lot) <= amount:
             least = middle
         else:
             most = middle - 1
@@ -318,14 +321,33 @@ def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) ->
     refuse_unless(least * lot <= LARGEST, Reason.OUT_OF_RANGE)
     order.quantity = least * lot
     one_more_lot = records.money.cost(book, makers[-1].limit, lot)
-    if records.feature_level >= 4 and _amount_of(records, order, everything, one_more_lot) <= amount:
+    if records.feature_level >= 4 and _amount_of(records, order, makers, everything, one_more_lot) <= amount:
         order.runs_out = why_no_more
 
 
-def _amount_of(records: FundedRecords, order: NaiveOrder, quantity: int, more: int = 0) -> int:
+def refuse_without_funds(records: FundedRecords, orders: list[NaiveOrder]) -> None:
+    """Of a new order or list. A market order that buys looks ahead only until it lacks money."""
+    first = orders[0]
+    is_spot = records.book_of(first).instrument.base_asset is not None
+    if is_spot and first.buys and first.command.order_type is OrderType.MARKET and first.command.spend is None:
+
+        def is_enough(found: list[NaiveOrder]) -> bool:
+            first.costs = _amount_of(records, first, found, first.quantity)
+            records.money.refuse_without_funds(orders)
+            return sum(maker.leaves_quantity for maker in found) >= first.quantity
+
+        is_enough([])
+        within_reach(records, first, is_enough)
+    else:
+        records.money.refuse_without_funds(orders)
+
+
+def _amount_of(
+    records: FundedRecords, order: NaiveOrder, makers: list[NaiveOrder], quantity: int = 2**64, more: int = 0
+) -> int:
     """What a market order for this quantity would cost or bring now, and `more`; with the fee that a buy adds to it."""
     book, amount, left = records.book_of(order), more, quantity
-    for maker in within_reach(book, order)[0]:
+    for maker in makers:
         taken = min(left, maker.leaves_quantity)
         amount += records.money.cost(book, maker.limit, taken)
         left -= taken

@@ -7,6 +7,7 @@ import contextlib
 import select
 import socket
 import struct
+import time
 from typing import TYPE_CHECKING
 
 import pytest
@@ -703,6 +704,14 @@ async def test_a_quiet_connection_stays(start_node) -> None:
     await until(lambda: loop.time() > end_s)
     assert n1.told == [("connected", "n2")]
     assert n2.told == [("connected", "n1")]
+
+
+async def test_a_connection_stays_when_both_ends_stand_still(start_node) -> None:
+    n1, n2 = await start_pair(start_node, idle_timeout_s=0.1)
+    time.sleep(0.25)  # noqa: ASYNC251 - as in a long entry
+    n1.transport.send("n2", TermNotice(1))
+    await until(lambda: n2.messages)
+    assert n1.told == [("connected", "n2")]
 
 
 # A link that fails.

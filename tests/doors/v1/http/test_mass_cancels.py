@@ -97,7 +97,7 @@ async def test_commands_before_it_in_a_batch_still_find_the_orders(http, market)
     reports = (await http.post("/v1/commands", json=[replace, {"op": "cancel_all", "account": "alice"}])).json()
 
     assert [report["status"] for report in reports] == ["accepted", "accepted"]
-    assert market.canceled == [ORDERS]
+    assert reports[-1]["events"][-1]["canceled_count"] == ORDERS
 
 
 async def test_an_order_of_another_account_before_it_in_a_batch_trades_with_the_first_in_line(http):

@@ -1,0 +1,96 @@
+"""No command costs as much as the book is large. The cost is counted in lines that the engine executes.
+
+The limits of work are low here, so that a book of a thousand orders is large.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from raftbook.engine import Entry, Exchange, Run
+from raftbook.vocabulary.commands import DivisibleEntry
+from raftbook.vocabulary.types import NO_WORK_LIMITS, WORK_LEVEL, WorkLimits
+from tests.engine.script_commands import parse_command
+from tests.engine.test_adversarial import lines_executed
+from tests.tiers import seeds
+
+pytestmark = pytest.mark.interpreted
+
+LIMITS = WorkLimits(matches=4, command_events=4, entry_events=6, entry_looks=10)
+SMALL, LARGE = 20, 200
+MIDDLE = 10_000
+
+
+def exchange_of(size, limits, is_auction):
+    """The maker has so many orders of each kind. In an auction, another account crosses them all."""
+    lines = [
+        *(f"asset {asset} decimals=0" for asset in ("USD", "SHARE")),
+        "instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 base=SHARE quote=USD"
+        + " self_trades=forbidden" * is_auction,
+        *(
+            f"{name} deposits 1000000000 {asset} ref={asset}"
+            for name in ("maker", "rich")
+            for asset in ("USD", "SHARE")
+        ),
+        "poor deposits 10 USD ref=USD",
+        f"maker sell 1 ACME @ {MIDDLE} id=first",
+        f"rich buy 1 ACME @ {MIDDLE} id=first",
+    ]
+    for n in range(1, size + 1):
+        lines += [
+            f"maker sell 20 ACME @ {MIDDLE + n} display=1 id=iceberg-{n}",
+            f"maker buy 1 ACME @ {MIDDLE - n} gtd expire=100 id=bid-{n}",
+            f"maker buy 1 ACME @ {MIDDLE - 1} id=queued-{n}",
+            f"maker sell 1 ACME stop={MIDDLE - 1} id=stop-{n}",
+            f"poor buy 1 ACME @ 50 id=refused-{n} not_after=100",
+        ]
+    if is_auction:
+        lines += ["status ACME auction", *(f"rich buy 20 ACME @ {2 * MIDDLE - n} id=far-{n}" for n in range(size))]
+    exchange = Exchange()
+    exchange.work_limits = limits
+    exchange.feature_level = WORK_LEVEL
+    exchange.apply(1, Entry(0, (Run("before", 1, tuple(map(parse_command, lines))),)))
+    return exchange
+
+
+def random_line(numbers, name):
+    pick = numbers.choice
+    start = f"{pick(('maker', 'rich', 'poor'))} {pick(('buy', 'sell'))}"
+    quantity, price = pick((1, 9, 300, 20_000)), pick((1, MIDDLE - 2, MIDDLE + 2, 3 * MIDDLE))
+    end = f"stp={pick(('none', 'cancel_newest', 'cancel_oldest'))} id={name}"
+    order = f"{start} {quantity} ACME {pick(('market', f'@ {price}'))} {pick(('gtc', 'ioc', 'fok'))} {end}"
+    others = (
+        f"{pick(('maker', 'rich'))} buy ACME spend={quantity * MIDDLE} {end}",
+        f"{pick(('maker', 'rich'))} sell ACME proceeds={quantity * MIDDLE} {end}",
+        f"maker replace iceberg-9 price={price}",
+        f"{pick(('maker', 'poor'))} cancel_all ACME {pick(('buy', 'sell'))}",
+        pick(("block maker", "clear ACME", "status ACME ended", "maker cancel_after 1")),
+    )
+    return order if numbers.random() < 0.6 else pick(others)
+
+
+def most_work(seed, size, limits=LIMITS):
+    """Of any of the entries. The orders expire before the last ones."""
+    numbers, exchange = Random(seed), exchange_of(size, limits, is_auction=seed % 3 == 2)
+    costs = []
+    for number in range(1, 31):
+        run = Run("after", number, (parse_command(random_line(numbers, f"random-{number}")),))
+        entry = DivisibleEntry(0 if number < 25 else 10**10, (run,))
+        costs.append(lines_executed(lambda entry=entry: exchange.execute_entry(exchange.log_index + 1, entry)))
+        if exchange.watermarks.get("after") != number:
+            exchange.apply(exchange.log_index + 1, Entry(*entry))
+    exchange.check()
+    return max(costs)
+
+
+@pytest.mark.parametrize("seed", seeds(12, quick=3))
+def test_the_longest_entry_costs_little_more_in_a_book_that_is_ten_times_as_large(seed):
+    """The indication of an auction grows most, with the square of a logarithm."""
+    assert most_work(seed, LARGE) <= 2.5 * most_work(seed, SMALL)
+
+
+@pytest.mark.campaign
+def test_without_the_limits_it_costs_far_more():
+    assert most_work(0, LARGE, NO_WORK_LIMITS) > 5 * most_work(0, SMALL, NO_WORK_LIMITS)
