@@ -36,7 +36,7 @@ _COUNT: Final = re.compile("(share|unit|contract|piece|pc)s?", re.IGNORECASE)
 _MEASURE: Final = re.compile("[kMGT]Wh?|MMBtu|therms?|t|tons?|tonnes?|kg|oz|bbl|barrels?|bushels?", re.IGNORECASE)
 _RARE_MEASURE: Final = re.compile("[kGT]Wh?", re.IGNORECASE)
 """Exchanges trade power in MWh. A wrong guess about these would be off by a factor of 1,000."""
-_IN_BRACKETS: Final = re.compile(r"(.+?)[(\[](?:in )?(.+)[)\]]")
+_IN_BRACKETS: Final = re.compile(r"(.[^(\[]*)[(\[](?:in )?(.+)[)\]]")
 _BETWEEN_WORDS: Final = re.compile(r"(?:[\s_,/]+(?:in|per)(?=[\s_]))?[\s_,/]+")
 
 
