@@ -39,6 +39,7 @@ from raftbook_bench.kit.large_requests import (
     connected,
     fill_quickly,
     http_answer,
+    listening,
     subscribe,
 )
 from raftbook_bench.kit.load import http_request
@@ -57,7 +58,7 @@ TIPS: Final = 100
 """The most that an iceberg may have."""
 LOWEST: Final = 1_000
 """The price of the best resting order."""
-STEPS: Final = 29
+STEPS: Final = 31
 PAYOUT: Final = "the payout of a contract"
 LONE_PAYOUT: Final = f"{PAYOUT}, at a single node"
 SMALL: Final = {"symbol": "ACME", "account": "small", "side": "buy", "price": "1", "quantity": "1"}
@@ -225,6 +226,17 @@ async def _endings(venue: _Venue) -> None:
         "the end of an instrument": ("END", SetStatus("END", TradingStatus.ENDED)),
         "the block of an account": ("BLOCK", SetAccountStatus("large", AccountStatus.BLOCKED)),
     }
+    await venue.add_book("TOLD", venue.resting)
+    channels = [
+        {"channel": "orders", "account": "large"},
+        *({"channel": one, "symbol": "TOLD"} for one in ("l3", "book")),
+    ]
+    async with listening(venue.address, channels):
+        told = partial(venue.end, "TOLD", CancelAll("large"))
+        await venue.measure("the cancel of all orders, with subscribers", "Until the book is empty", told)
+    await venue.add_book("LISTED", venue.resting)
+    listed = partial(ask_binance, venue.address, "large", "openOrders.cancelAll", symbol="LISTED")
+    await venue.measure("the cancel of all orders for a client of Binance", "The answer lists them", listed)
     for name, (symbol, command) in steps.items():
         await venue.add_book(symbol, venue.resting)
         await venue.measure(name, "Until the book is empty", partial(venue.end, symbol, command))

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from raftbook.desk.reads import Reads
@@ -103,9 +104,24 @@ async def best_known(reads: Reads, orders: Sequence[OrderState]) -> list[KnownOr
     return await if_answered(reads, lambda: known_orders(reads, orders)) or [*map(KnownOrder, orders)]
 
 
-async def known_orders(reads: Reads, orders: Sequence[OrderState]) -> list[KnownOrder]:
-    """Orders of one account, as the exchange has them now, with their past. Raises NotReadyError."""
-    index = reads.state.index
+async def best_known_parts(
+    reads: Reads, parts: AsyncIterator[Sequence[bytes]], index: int | None = None
+) -> AsyncIterator[list[KnownOrder]]:
+    """As `best_known`, for very many encoded orders. A history that does not answer is not asked again."""
+    is_answering = True
+    async for part in parts:
+        orders = [*map(decode_order, part)]
+        known = await if_answered(reads, partial(known_orders, reads, orders, index)) if is_answering else None
+        is_answering = known is not None
+        yield known or [*map(KnownOrder, orders)]
+
+
+async def known_orders(reads: Reads, orders: Sequence[OrderState], index: int | None = None) -> list[KnownOrder]:
+    """Orders of one account, as the exchange has them now or had them at `index`, with their past.
+
+    Raises NotReadyError.
+    """
+    index = reads.state.index if index is None else index
     known = {one.order_id: KnownOrder(one) for one in orders}
     if live := [one for one in orders if one.status in LIVE_STATUSES]:
         question = FindAcceptances(tuple(one.order_id for one in live))

@@ -177,9 +177,9 @@ class AccountOrders(NamedTuple):
     def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
         """One message for each entry after `index` with events of the account; None if `index` is not held."""
         entries = feed.entries_after(index)
-        return None if entries is None else self.messages_of(feed, index, entries)
+        return None if entries is None else self.messages_of_entries(feed, index, entries)
 
-    def messages_of(self, feed: Feed, _index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
+    def messages_of_entries(self, feed: Feed, _index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
         instruments = feed.exchange.instruments
         messages: list[Message] = []
         for entry in entries:
@@ -306,7 +306,7 @@ class TapeChannel(NamedTuple):
         entries = feed.entries_after(index)
         return None if entries is None else [self._update(feed, index, entries)]
 
-    def messages_of(self, feed: Feed, index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
+    def messages_of_entries(self, feed: Feed, index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
         return [
             self._update(feed, index, entries) | {"sequence": entries[-1].index, "timestamp": entries[-1].timestamp}
         ]

@@ -56,6 +56,11 @@ def quantities_before(entries: Iterable[bytes]) -> dict[int, int]:
     return before
 
 
+def quantities_after(entries: Iterable[bytes]) -> dict[int, int]:
+    """As `quantities_before`, after the changes."""
+    return {key: quantity for changes in entries for _, key, _, _, quantity, _ in QUEUE_CHANGE.iter_unpack(changes)}
+
+
 def net_changes(changes: bytes) -> tuple[tuple[OrderChange, ...], tuple[LevelChange, ...]]:
     """The orders and levels that differ after these changes, each once.
 

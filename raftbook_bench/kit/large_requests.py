@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import re
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from itertools import count, islice
 from typing import Any, Final
 
@@ -95,6 +95,24 @@ async def subscribe(address: str, fields: Mapping[str, object]) -> None:
     async with connected(address, WebSocket.greeting) as streams:
         streams[1].write(client_frame({"op": "subscribe", **fields}))
         _check(await _message(streams), b'"sequence":', fields)
+
+
+@contextlib.asynccontextmanager
+async def listening(address: str, channels: Sequence[Mapping[str, object]]) -> AsyncIterator[None]:
+    """Subscribes to each channel on a connection of its own, and reads all that comes after its snapshot."""
+
+    async def read_on(streams: Streams) -> None:
+        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):  # One that is too slow is closed.
+            while True:
+                await _message(streams)
+
+    async with contextlib.AsyncExitStack() as stack:
+        for fields in channels:
+            streams = await stack.enter_async_context(connected(address, WebSocket.greeting))
+            streams[1].write(client_frame({"op": "subscribe", **fields}))
+            _check(await _message(streams), b'"sequence":', fields)
+            stack.callback(asyncio.create_task(read_on(streams)).cancel)
+        yield
 
 
 async def ask_binance(address: str, account: str, method: str, **parameters: object) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.common.calls import number
+from raftbook.server.formats.slices import Slices
 from raftbook.vocabulary.commands import Deposit, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 
@@ -36,12 +37,17 @@ def fields(documents: Iterable[dict], names: str) -> list[tuple]:
 class Listener:
     """A subscription to the events of an account, without a connection."""
 
-    def __init__(self, service: MemoryNode, account: str) -> None:
-        self.events = AccountEvents(account, 0, service.feed, pytest.fail)
-        self._feed, self._position = service.feed, service.feed.index
+    def __init__(self, service: MemoryNode, events: AccountEvents, position: int) -> None:
+        self.events = events
+        self._feed, self._position = service.feed, position
 
     def new(self, *, with_balances: bool = False) -> list[dict]:
         """The events since the last call."""
         events = [message["event"] for message in self.events.messages_after(self._feed, self._position)]
         self._position = self._feed.index
         return [event for event in events if with_balances or event["e"] in ("executionReport", "listStatus")]
+
+
+async def listen(service: MemoryNode, account: str) -> Listener:
+    events = AccountEvents(account, 0, pytest.fail)
+    return Listener(service, events, await events.begin(service, Slices(), ""))

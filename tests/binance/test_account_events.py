@@ -17,6 +17,7 @@ from raftbook.doors.binance.account_events import AccountEvents
 from raftbook.doors.binance.common.shapes import known_order_to_json, order_status
 from raftbook.doors.binance.websocket import MessageSession
 from raftbook.doors.binance.ws_api import PATH
+from raftbook.server.formats.slices import Slices
 from raftbook.simulation.workload import OrderFlow
 from raftbook.vocabulary.commands import AddAsset, Deposit, RevokeKey, Transfer, Withdraw
 from raftbook.vocabulary.types import Number, OrderStatus
@@ -51,8 +52,8 @@ async def test_reports_lead_to_the_orders_as_they_are(seed):
     exchange = service.state.exchange
     before = {order.order_id: order for order in exchange.orders("alice")}
     assert before
-    events = AccountEvents("alice", 0, service.feed, pytest.fail)
-    await events.find_pasts(service)
+    events = AccountEvents("alice", 0, pytest.fail)
+    await events.begin(service, Slices(), "")
     position, reports = service.feed.index, {}
     for _ in range(200):
         play(dice.randrange(12))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.binance.scenes import Listener, deposit, fields, trade_at
+from tests.binance.scenes import deposit, fields, listen, trade_at
 from tests.binance.signing import done, refused
 
 RESULT = {"newOrderRespType": "RESULT"}
@@ -10,7 +10,7 @@ RESULT = {"newOrderRespType": "RESULT"}
 
 async def test_stops_look_in_their_direction_trail_and_buy(alice, bob, service):
     trade_at(service, "10")
-    events = Listener(service, "bob")
+    events = await listen(service, "bob")
     profit = await bob.place("SELL", 1, "12", type="TAKE_PROFIT_LIMIT", timeInForce="GTC", stopPrice="11", **RESULT)
     at_once = await bob.place("SELL", 1, type="STOP_LOSS", trailingDelta="150.0", **RESULT)
     later = await bob.place("SELL", 1, type="TAKE_PROFIT", stopPrice="11", trailingDelta=1000, **RESULT)
@@ -37,7 +37,7 @@ async def test_stops_look_in_their_direction_trail_and_buy(alice, bob, service):
 
 async def test_a_market_order_can_say_how_much_to_sell_for(alice, bob, service):
     await alice.place("BUY", 5, "10")
-    events = Listener(service, "bob")
+    events = await listen(service, "bob")
     sold = [await bob.place("SELL", None, type="MARKET", quoteOrderQty=amount) for amount in ("35", "100")]
     assert fields(sold, "status executedQty origQuoteOrderQty") == [
         ("FILLED", "3", "35.00"),
@@ -55,7 +55,7 @@ async def test_a_market_order_can_say_how_much_to_sell_for(alice, bob, service):
 async def test_a_peg_takes_its_price_from_the_book(alice, service):
     for price in ("9", "8"):
         await alice.place("BUY", 1, price)
-    events = Listener(service, "alice")
+    events = await listen(service, "alice")
     second = await alice.place("BUY", 1, pegPriceType="PRIMARY_PEG", pegOffsetType="PRICE_LEVEL", pegOffsetValue=1)
     terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT_MAKER", "quantity": 1, "pegPriceType": "PRIMARY_PEG"}
     replacing = {"cancelReplaceMode": "STOP_ON_FAILURE", "cancelOrderId": second["orderId"], **RESULT}
@@ -101,7 +101,7 @@ async def test_a_commission_names_its_asset_and_an_opo_sells_what_is_left(alice,
     done(await node.post("/v1/instruments", json=gold | fees))
     deposit(service, "bob", "GOLD", 1)
     await bob.place("SELL", 1, "1000", symbol="GOLD")
-    events, of_venue = Listener(service, "alice"), Listener(service, "venue")
+    events, of_venue = await listen(service, "alice"), await listen(service, "venue")
     working = {"workingType": "LIMIT", "workingSide": "BUY", "workingPrice": "1000", "workingQuantity": 1}
     pending = {"pendingType": "LIMIT_MAKER", "pendingSide": "SELL", "pendingPrice": "1100"}
     answer = await alice.ask("POST", "orderList/opo", symbol="GOLD", workingTimeInForce="GTC", **working, **pending)

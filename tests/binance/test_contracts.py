@@ -19,7 +19,7 @@ async def test_a_contract_shows_only_in_balances_and_an_ended_instrument_has_a_b
         f"instrument RAIN {UNITS} quote=PLAY floor=0 cap=1",
         *("yes deposits 10 PLAY ref=r", "no deposits 10 PLAY ref=r"),
     )
-    events = AccountEvents("yes", 0, service.feed, pytest.fail)
+    events = AccountEvents("yes", 0, pytest.fail)
     for lines, free, locked in (
         (["yes buy 10 RAIN @ 0.70 id=a"], "3.00", "7.00"),
         (["no sell 10 RAIN @ 0.70 id=b"], "3.00", "0.00"),

@@ -14,7 +14,7 @@ from raftbook.doors.binance.common.list_shapes import list_to_json
 from raftbook.doors.binance.common.shapes import known_order_to_json
 from raftbook.errors import NotReadyError
 from raftbook.simulation.workload import OrderFlow
-from tests.binance.scenes import Listener, deposit, fields, trade_at
+from tests.binance.scenes import deposit, fields, listen, trade_at
 from tests.binance.signing import done, refused
 from tests.binance.ws_client import open_ws
 from tests.support.memory_node import START_TIME
@@ -55,7 +55,7 @@ def story(listener):
 
 
 async def test_a_bracket_is_told_from_its_start_to_its_end(alice, bob, service):
-    events = Listener(service, "alice")
+    events = await listen(service, "alice")
     placed = await place(alice, "otoco", listClientOrderId="b", pendingAboveClientOrderId="t", workingStrategyId=7)
     reports, time = placed.pop("orderReports"), placed["transactionTime"]
     assert placed == {
@@ -100,7 +100,7 @@ async def test_a_bracket_is_told_from_its_start_to_its_end(alice, bob, service):
     assert fields(await alice.get("openOrders"), "workingTime updateTime") == [(-1, filled_at), (filled_at, filled_at)]
     assert await alice.get("orderList", orderListId=1) == placed
 
-    late = Listener(service, "alice")
+    late = await listen(service, "alice")
     await bob.place("BUY", 1, "11")
     assert story(events) == ["3 TRADE PARTIALLY_FILLED", "2 EXPIRED EXPIRED OCO_TRIGGER"]
     assert await alice.get("orderList", origClientOrderId="b") == placed
@@ -195,7 +195,7 @@ async def test_a_list_that_binance_does_not_allow_is_refused_with_its_own_names(
 
 
 async def test_orders_that_end_with_their_list_have_expired_and_have_met_nothing(alice, bob, service):
-    events = Listener(service, "alice")
+    events = await listen(service, "alice")
     placed = await place(alice, "oto", workingTimeInForce="IOC")
     assert placed["listStatusType"] == "ALL_DONE"
     reasons = [("UNFILLED_IOC_QUANTITY_EXPIRED",), ("OTO_PHASE_ONE_EXPIRED",)]
@@ -328,8 +328,7 @@ async def test_a_list_whose_orders_the_exchange_has_forgotten_is_in_the_history(
     before = await answers()
     forget(b"b-1")
     assert await answers() == before
-    listener = Listener(service, "alice")
-    await listener.events.find_pasts(service)
+    listener = await listen(service, "alice")
     canceled = done(await alice.ask("DELETE", "orderList", symbol="SPOT", listClientOrderId="b"))
     assert (canceled["orders"], len(listener.new()[-1]["O"])) == (placed["orders"], 3)
 
@@ -368,8 +367,7 @@ async def test_events_lead_to_the_lists_and_their_orders_as_they_are(service, se
 
     service.execute(*islice(flow, 100))
     play(5)
-    listener, reports, statuses = Listener(service, "alice"), {}, {}
-    await listener.events.find_pasts(service)
+    listener, reports, statuses = await listen(service, "alice"), {}, {}
     for _ in range(20):
         play(1)
         for event in listener.new():

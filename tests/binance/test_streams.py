@@ -13,12 +13,14 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
 from raftbook.config.cluster import BinanceConfig
+from raftbook.desk.feeds import delivery
 from raftbook.doors.binance.market_streams import Stream
 from raftbook.process.node_app import server_of
 from raftbook.server.websocket_protocol import NodeWebSocketProtocol
 from tests.binance.conftest import open_market
 from tests.binance.test_klines import MINUTE_MS, MINUTE_NS
 from tests.binance.test_market import BANDED, enter, get, sweep, trade
+from tests.engine.script_commands import parse_command
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
 from tests.support.server import free_listener, serve, url_of, with_binance
@@ -76,6 +78,26 @@ async def test_a_client_subscribes_lists_and_unsubscribes(node, url):
         await reader.ask("UNSUBSCRIBE", trades)
         await trade(node, 2, "10.00")
         await reader.hear_nothing_more()
+
+
+@pytest.mark.parametrize("query", ["", "?timeUnit=MICROSECOND"])
+async def test_many_changes_at_once_come_in_steps_without_a_gap(node, service, url, monkeypatch, query):
+    monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
+    monkeypatch.setattr(delivery, "MERGED_STEP_EVENTS", 1)
+    async with read(url, f"/ws/spot@depth@100ms{query}") as depth, read(url, f"/ws/spot@trade{query}") as trades:
+        for reader in (depth, trades):
+            await reader.ask("LIST_SUBSCRIPTIONS")
+        last = service.feed.sequence("SPOT")
+        for number in (10, 11, 12):
+            service.execute(parse_command(f"alice buy 2 SPOT @ {number} id=a{number}"))
+            service.execute(parse_command(f"bob sell 1 SPOT @ {number} id=b{number}"))
+        for price in (10, 11, 12):
+            assert float((await trades.hear())["p"]) == price
+            for quantity in (2, 1):
+                event = await depth.hear()
+                assert (event["U"], [[*map(float, level)] for level in event["b"]]) == (last + 1, [[price, quantity]])
+                last = event["u"]
+        assert last == service.feed.sequence("SPOT")
 
 
 async def test_events_have_the_name_of_their_stream_at_stream_and_where_a_client_wants_it(node, url):

@@ -14,15 +14,19 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.config.cluster import RankingConfig
+from raftbook.doors.binance.handlers import list_reads
 from raftbook.doors.binance.handlers.requests import REQUESTS
 from raftbook.doors.v1.http.endpoint import EndpointRoute
+from raftbook.doors.v1.http.order_reads import NEXT_HEADER
 from raftbook.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
 from raftbook.json_format import command_from_json, dumps
 from raftbook.memory.history import MemoryHistory
+from raftbook.server.formats import slices
 from raftbook.vocabulary.types import Role
 from tests.binance.signing import Trader
 from tests.engine.script_commands import parse_command
 from tests.support.api_keys import creation_of, key_of
+from tests.support.large_reads import read_by_children
 from tests.support.memory_node import ORIGIN, MemoryNode, make_config
 from tests.support.money import SPOT
 from tests.support.sample_orders import order, sell
@@ -96,7 +100,6 @@ SEARCHES = {
     "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
     "/api/v3/openOrderList": "looks at the open orders of the account",
-    "/api/v3/orderList?origClientOrderId=list": "looks at the orders of the account",
 }
 """Reads that look at more than they answer, and what bounds that."""
 COUNTED_MODULES = ("raftbook.", "sortedcontainers", "difflib")
@@ -225,3 +228,37 @@ async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_
         if after.node_lines > 1.2 * before.node_lines and after.answer_bytes < 1.5 * before.answer_bytes:
             without_the_answer.add(name)
     assert (faster_than_the_market, without_the_answer) == (set(), set(SEARCHES))
+
+
+async def test_a_child_gives_the_same_answers_as_the_loop(monkeypatch):
+    service = await market(SIZE)
+    service.execute(parse_command("alice oto S0 id=other [buy 1 @ 1, sell @ 999]"))
+    since = {"symbol": "S0", "startTime": 1, "limit": 7}
+    of_binance = (
+        ("openOrders", {}),
+        ("allOrders", {"symbol": "S0", "limit": 7}),
+        ("allOrders", {"symbol": "S0", "orderId": 2, "limit": 7}),
+        ("allOrders", since),
+        ("allOrders", since | {"orderId": 2}),
+        ("openOrderList", {}),
+        ("allOrderList", {"startTime": 1}),
+        ("orderList", {"origClientOrderId": "list"}),
+    )
+    of_v1 = ("orders", "orders?account=alice&limit=3", "orders?status=all&from_order_id=5", "checkpoint?books=true")
+    transport = httpx.ASGITransport(with_binance(service))
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
+
+        async def answers():
+            found = [await Trader(http, service, "alice").get(path, **query) for path, query in of_binance]
+            assert all(found)
+            for path in of_v1:
+                answer = (await http.get(f"/v1/{path}")).raise_for_status()
+                found.append((answer.text, answer.headers["raftbook-log-index"], answer.headers.get(NEXT_HEADER)))
+            return found
+
+        expected = await answers()
+        children = read_by_children(monkeypatch)
+        monkeypatch.setattr(slices, "PART", 1)
+        monkeypatch.setattr(list_reads, "_GLANCED_AT_ONCE", 0)
+        assert await answers() == expected
+        assert len(children) == len(expected)

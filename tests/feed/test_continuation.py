@@ -33,6 +33,7 @@ FEW_EVENTS = 40
 @pytest.fixture(autouse=True)
 def _short_steps(monkeypatch):
     monkeypatch.setattr(delivery, "STEP_EVENTS", 10)
+    monkeypatch.setattr(delivery, "MERGED_STEP_EVENTS", 20)
 
 
 class Node:

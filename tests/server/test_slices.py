@@ -13,6 +13,7 @@ from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
 from raftbook.server.formats.media_types import CBOR, JSON
 from raftbook.server.formats.slices import SLICE_BYTES, SMALL_READING, Items, Slices
+from tests.support.large_reads import read_by_children
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
 
@@ -89,7 +90,8 @@ class TestReading:
 
 
 @pytest.mark.parametrize("path", ["/v1/orders", "/v1/book/ACME?level=3"])
-async def test_a_large_answer_is_true_for_its_log_index_whatever_is_entered_while_it_is_made(path):
+async def test_a_large_answer_is_true_for_its_log_index_whatever_is_entered_while_it_is_made(path, monkeypatch):
+    read_by_children(monkeypatch, 4_000)
     service = MemoryNode()
     transport = httpx.ASGITransport(NodeApp(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:

@@ -5,7 +5,8 @@ position. So one block of frames is encoded for them, and each subscriber costs 
 
 A delivery follows each turn of the node's loop in which entries were applied. After it, the node has REST times as long
 for its other work before the next one. A snapshot follows the rule for large reads (slices.py), and is written once for
-all members of a group that wait for it. A subscriber that is far behind catches up in steps.
+all members of a group that wait for it. A subscriber that is far behind catches up in steps,
+without the rest between deliveries.
 """
 
 from __future__ import annotations
@@ -40,6 +41,8 @@ SLICE_S: Final = 0.005
 """After this time, a delivery goes on with its other groups in the next turn of the loop."""
 STEP_EVENTS: Final = 1_000
 """A subscriber that is behind by more events catches up in steps of so many, or of one entry."""
+MERGED_STEP_EVENTS: Final = 10_000
+"""The same if the updates of an interval are merged. With more events, an interval has several updates."""
 AHEAD_WAIT_S: Final = 5.0
 """How long a subscriber that is ahead of this node waits for it to catch up."""
 
@@ -67,8 +70,18 @@ class MessageChannel(Protocol):
 class EntryChannel(Protocol):
     """A channel whose positions are log indexes, and that can tell some entries without the later ones."""
 
-    def messages_of(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
+    def messages_of_entries(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
         """`entries` are the next ones after `position`. There is at least one."""
+
+
+@runtime_checkable
+class UpdateChannel(Protocol):
+    """A channel whose positions are sequences of a symbol, and that can tell some updates without the later ones."""
+
+    @property
+    def symbol(self) -> str: ...
+    def messages_of_updates(self, feed: Feed, position: int, updates: Sequence[FeedUpdate], /) -> Sequence[object]:
+        """`updates` are the next ones after `position`. There is at least one."""
 
 
 @dataclass(slots=True)
@@ -123,6 +136,11 @@ class Group:
         self.latest_snapshot: tuple[int, list[bytes]] | None = None
         """For others that join a market's channel at the same position."""
         self._made_up_to = 0
+        self._of_symbol: MarketChannel | UpdateChannel | None = (
+            channel if isinstance(channel, MarketChannel | UpdateChannel) else None
+        )
+        self._of_entries: EntryChannel | None = channel if isinstance(channel, EntryChannel) else None
+        self._step_events = MERGED_STEP_EVENTS if interval_s and self._of_symbol is not None else STEP_EVENTS
         self._latest: tuple[int, int, Block] | None = None
 
     @property
@@ -141,32 +159,34 @@ class Group:
         return pieces if isinstance(self.channel, OwnFormat) else frame_in_pieces(self.encoding, pieces)
 
     def events_after(self, feed: Feed, position: int) -> int:
-        """How many events a subscriber at `position` has to hear of. Counts at most a few more than STEP_EVENTS."""
-        if isinstance(self.channel, MarketChannel):
+        """How many events a subscriber at `position` has to hear of. May stop counting beyond those of a step."""
+        if self._of_symbol is not None:
             return self.channel.head(feed) - position
-        if isinstance(self.channel, EntryChannel):
-            return feed.events_after(position, STEP_EVENTS)
-        return 0
+        return 0 if self._of_entries is None else feed.events_after(position, self._step_events)
 
     def step_after(self, feed: Feed, position: int) -> tuple[Block, int] | None:
-        """As `block_after`, for about STEP_EVENTS events. Also returns the position after them."""
-        channel = self.channel
-        if self.events_after(feed, position) <= STEP_EVENTS:
-            block = self.block_after(feed, position)
-            return None if block is None else (block, channel.head(feed))
+        """As `block_after`, for the events of one step. Also returns the position after them."""
+        is_far = self.events_after(feed, position) > self._step_events
+        if is_far and (step := self._first_updates(feed, position) or self._first_entries(feed, position)):
+            return step
+        block = self.block_after(feed, position)
+        return None if block is None else (block, self.channel.head(feed))
+
+    def _first_updates(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+        channel = self._of_symbol
+        if channel is None or not (updates := feed.updates_after(channel.symbol, position)):
+            return None
+        del updates[bisect_left(updates, position + self._step_events, key=_last_sequence) + 1 :]
         if isinstance(channel, MarketChannel):
-            updates = feed.updates_after(channel.symbol, position)
-            if updates is None:
-                return None
-            del updates[bisect_left(updates, position + STEP_EVENTS, key=_last_sequence) + 1 :]
             return self._of_updates(channel, feed, updates, position), _last_sequence(updates[-1])
-        assert isinstance(channel, EntryChannel), "the others are never far behind"
-        entries = feed.entries_after(position)
-        if entries is None:
+        return self._encoded(channel.messages_of_updates(feed, position, updates)), _last_sequence(updates[-1])
+
+    def _first_entries(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+        if self._of_entries is None or not (entries := feed.entries_after(position)):
             return None
         sizes = accumulate(entry.size for entry in entries)
-        del entries[next(count for count, size in enumerate(sizes, 1) if size >= STEP_EVENTS) :]
-        return self._encoded(channel.messages_of(feed, position, entries)), entries[-1].index
+        del entries[next(count for count, size in enumerate(sizes, 1) if size >= self._step_events) :]
+        return self._encoded(self._of_entries.messages_of_entries(feed, position, entries)), entries[-1].index
 
     def make_updates(self, feed: Feed, head: int) -> None:
         """Makes updates while their interval lasts. To make all at its end would hold up the loop."""
@@ -249,6 +269,8 @@ class Delivery:
         """The groups that the current delivery has not reached yet."""
         self._has_news = False
         """Whether the feed has changed during the current delivery."""
+        self._is_behind = False
+        """Whether the current delivery has left some members behind, since they lack more than one step."""
         self.figures = FeedFigures()
 
     # Subscribing.
@@ -440,7 +462,7 @@ class Delivery:
 
     def _deliver(self) -> None:
         self._alarm.cancel()
-        self._has_news = False
+        self._has_news = self._is_behind = False
         self._unserved.extend(self._groups.values())
         self._deliver_slice(0.0, inf)
 
@@ -469,23 +491,27 @@ class Delivery:
         if unserved:
             loop.call_soon(self._deliver_slice, used_s, next_due_at)
             return
-        self._free_at = ended_at + REST * used_s
+        self._free_at = ended_at if self._is_behind else ended_at + REST * used_s
         if self._has_news or next_due_at != inf:
             self._alarm.set(self._free_at if self._has_news else max(next_due_at, self._free_at), self._deliver)
 
     def _deliver_to(self, group: Group, feed: Feed, touched: list[Outlet]) -> None:
         head, figures = group.head, self.figures
-        block, after = None, -1
+        step: tuple[Block, int] | None = None
+        after: int | None = None
         for subscription in list(group.members):
             position = subscription.position
             if position >= head:
                 continue
             if position != after:
-                block, after = group.block_after(feed, position), position
-            if block is None:
+                step, after = group.step_after(feed, position), position
+            if step is None:
                 self._join(subscription)
                 continue
-            subscription.position = head
+            block, subscription.position = step
+            if subscription.position < head:
+                group.head, group.due_at = min(group.head, subscription.position), 0.0
+                self._has_news = self._is_behind = True
             if block.message_count:
                 figures.messages_sent += block.message_count
                 figures.bytes_sent += len(block.frames)

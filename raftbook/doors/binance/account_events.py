@@ -6,13 +6,15 @@ account's open orders, and the orders of its open lists, from the log index at w
 
 from __future__ import annotations
 
+from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, NoReturn
 
 import msgspec
 
-from raftbook.desk.list_pasts import best_known_lists, remembered_orders
-from raftbook.desk.order_pasts import KnownOrder, best_known
+from raftbook.desk.list_pasts import best_known_lists
+from raftbook.desk.order_pasts import KnownOrder, best_known_parts
 from raftbook.desk.reads import Reads
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import is_listed
@@ -23,6 +25,8 @@ from raftbook.feed.feed import FeedEntry
 from raftbook.history.items import PreventedMatch, prevented_matches
 from raftbook.json_format import Json, decimal_text
 from raftbook.json_format.numbers import number_text
+from raftbook.server.formats.slices import Packed, Slices
+from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import AccountEvent, Event, OrderEvent, OrderState, Trade, TransferEvent
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, Number, OrderStatus, Reason, TransferType
@@ -58,27 +62,54 @@ class AccountEvents:
     Each message is made once and in its order, since it follows from the orders as they were before it.
     """
 
-    def __init__(self, account: str, subscription_id: int, feed: Feed, on_gap: Callable[[], None]) -> None:
-        """`on_gap` must end the connection. It is called if the feed has forgotten events that are still to be told.
-
-        O(open orders).
-        """
+    def __init__(self, account: str, subscription_id: int, on_gap: Callable[[], None]) -> None:
+        """`on_gap` must end the connection. It is called if the feed has forgotten events that are still to be told."""
         self.account = account
         self.key = ("account_events", account, str(id(self)))
-        self.first_index = feed.index
         self._subscription_id = subscription_id
         self._on_gap = on_gap
-        self._orders = {order.order_id: KnownOrder(order) for order in feed.exchange.orders(account)}
-        list_ids = {known.order.list_id for known in self._orders.values() if known.order.list_id is not None}
-        self._lists = {list_id: remembered_orders(feed.exchange, account, list_id) for list_id in list_ids}
+        self._orders: dict[int, KnownOrder] = {}
+        self._lists: dict[int, list[OrderState]] = {}
         """Only the names of their orders count. They have those that have ended too."""
+        self._earlier = Packed()
+        """The orders that were open at the start, by rising id. Each is unpacked when it is first needed."""
+        self._earlier_ids = array("q")
+        self._is_unpacked = bytearray()
 
-    async def find_pasts(self, reads: Reads) -> None:
-        """Ask the history about the orders that were open already. Call it before the log goes on."""
-        known = await best_known(reads, [one.order for one in self._orders.values()])
-        self._orders = {one.order.order_id: one for one in known}
-        for list_id, orders in (await best_known_lists(reads, self.account, self._lists)).items():
-            self._lists[list_id] = [one.order for one in orders]
+    async def begin(self, reads: Reads, slices: Slices, client: str) -> int:
+        """Finds the orders that are open, with their past. Returns the log index after which it can tell events."""
+        index = 0
+
+        def open_orders() -> Iterator[bytes]:
+            nonlocal index
+            index = reads.feed.index
+            return map(encode_plain, reads.feed.exchange.iterate_orders(self.account, None, None, LIVE_STATUSES))
+
+        found = await slices.values(client, reads.feed.open_order_count(self.account), open_orders)
+        async for part in best_known_parts(reads, slices.parts(found), index):
+            lists = await best_known_lists(reads, self.account, {*filter(None, (one.order.list_id for one in part))})
+            for known in part:
+                order, past = known.order, known[1:]
+                of_list = [encode_plain(one.order) for one in lists.get(order.list_id or 0, ())]
+                self._earlier.extend([msgspec.msgpack.encode((encode_plain(order), past, of_list))])
+                self._earlier_ids.append(order.order_id)
+        self._is_unpacked = bytearray(len(found))
+        return index
+
+    def _is_open(self, order_id: int) -> bool:
+        """Whether the order is open at the event that is told. If so, it is in `_orders` afterwards."""
+        at = bisect_left(self._earlier_ids, order_id)
+        if at < len(self._earlier_ids) and self._earlier_ids[at] == order_id and not self._is_unpacked[at]:
+            self._is_unpacked[at] = True
+            order, past, of_list = msgspec.msgpack.decode(self._earlier[at])
+            known = self._orders[order_id] = KnownOrder(decode_order(order), *past)
+            if known.order.list_id is not None:
+                self._lists.setdefault(known.order.list_id, [*map(decode_order, of_list)] or [known.order])
+        return order_id in self._orders
+
+    def _known(self, order_id: int) -> KnownOrder:
+        self._is_open(order_id)
+        return self._orders[order_id]
 
     def message(self, event: Json) -> Message:
         return {"subscriptionId": self._subscription_id, "event": event}
@@ -103,6 +134,9 @@ class AccountEvents:
             # `eventStreamTerminated` would make clients subscribe again on this connection, and fail.
             self._on_gap()
             return []
+        return self.messages_of_entries(feed, position, entries)
+
+    def messages_of_entries(self, feed: Feed, _position: int, entries: Sequence[FeedEntry], /) -> Sequence[Message]:
         return [self.message(event) for entry in entries for event in self._events_of(entry, feed)]
 
     def _events_of(self, entry: FeedEntry, feed: Feed) -> Iterator[Json]:
@@ -168,7 +202,7 @@ class AccountEvents:
             if (orders := foresight.new_lists.pop(order_id, None)) is not None:
                 self._lists[order_id] = orders
                 yield list_event(orders, event.timestamp, has_ended=False)
-            before = self._orders.get(order_id) or KnownOrder(event.order, event.timestamp)
+            before = self._orders[order_id] if self._is_open(order_id) else KnownOrder(event.order, event.timestamp)
             known = before.after(event)._replace(order=event.order)
             if event.kind is EventKind.ORDER_CANCELED:
                 known = known._replace(reason=event.reason)
@@ -183,12 +217,12 @@ class AccountEvents:
     def _end_of_list(self, order: OrderState, time: int) -> Iterator[Json]:
         """The event, if the order was the last live one of a list."""
         list_id = order.list_id
-        if list_id is not None and not any(one.order_id in self._orders for one in self._lists[list_id]):
+        if list_id is not None and not any(self._is_open(one.order_id) for one in self._lists[list_id]):
             yield list_event(self._lists.pop(list_id), time, has_ended=True)
 
     def _traded(self, trade: Trade, order_id: int, foresight: _Foresight) -> KnownOrder:
         """The order after this trade. One for an amount can trade its whole quantity, and still be canceled."""
-        known = self._orders[order_id]
+        known = self._known(order_id)
         order = known.order
         leaves = order.leaves_quantity - trade.quantity
         order = msgspec.structs.replace(
@@ -211,8 +245,8 @@ class AccountEvents:
         """The fields of a report that are about its prevented match. An order that has lost nothing is still open."""
         other_id = match.maker_order_id if order_id == match.taker_order_id else match.taker_order_id
         lost, quantities = match.quantity_of(order_id), instrument.quantity_decimals
-        quantity = min(lost, match.quantity_of(other_id) or self._orders[other_id].order.leaves_quantity)
-        price = match.price or self._orders[match.maker_order_id].order.price or 0
+        quantity = min(lost, match.quantity_of(other_id) or self._known(other_id).order.leaves_quantity)
+        price = match.price or self._known(match.maker_order_id).order.price or 0
         return {
             "B": decimal_text(lost, quantities),
             "u": shapes.NO_TRADE_GROUP,

@@ -18,6 +18,7 @@ from raftbook.doors.binance.common.market_shapes import (
 from raftbook.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.feed import Feed
 from raftbook.feed.channels import Snapshot
+from raftbook.feed.symbol_feed import FeedUpdate
 from raftbook.json_format import Json
 from raftbook.json_format.views import levels_to_json
 from raftbook.market_data.aggregates import aggregates_of
@@ -56,7 +57,9 @@ class Stream(ABC):
     def _events_after(self, feed: Feed, position: int) -> Sequence[object]: ...
 
     def messages_after(self, feed: Feed, position: int) -> Sequence[object]:
-        events = self._events_after(feed, position)
+        return self._named(self._events_after(feed, position))
+
+    def _named(self, events: Sequence[object]) -> Sequence[object]:
         return [{"stream": self._name, "data": event} for event in events] if self.is_combined else events
 
     def size(self, _: Feed) -> int:
@@ -75,14 +78,24 @@ class Stream(ABC):
 class Changes(Stream):
     """A position is a sequence of the symbol."""
 
-
-class Trades(Changes):
     def head(self, feed: Feed) -> int:
         return feed.sequence(self.symbol)
 
+    @abstractmethod
+    def _events_in(self, feed: Feed, position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
+        """There are no `updates` if the feed has forgotten some."""
+
     def _events_after(self, feed: Feed, position: int) -> Sequence[object]:
+        return self._events_in(feed, position, feed.updates_after(self.symbol, position) or ())
+
+    def messages_of_updates(self, feed: Feed, position: int, updates: Sequence[FeedUpdate], /) -> Sequence[object]:
+        return self._named(self._events_in(feed, position, updates))
+
+
+class Trades(Changes):
+    def _events_in(self, feed: Feed, _position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
         """Trades that the feed has forgotten are missing."""
-        trades = [trade for held in feed.updates_after(self.symbol, position) or () for trade in held.update.trades]
+        trades = [trade for held in updates for trade in held.update.trades]
         return self._events_of(trades, feed.exchange.instruments[self.symbol])
 
     def _events_of(self, trades: list[Trade], instrument: Instrument) -> list[Json]:
@@ -98,15 +111,12 @@ class AggregateTrades(Trades):
 class BlockTrades(Changes):
     """It has no events, since all trades are made in the book."""
 
-    def head(self, feed: Feed) -> int:
-        return feed.sequence(self.symbol)
-
-    def _events_after(self, _feed: Feed, _position: int) -> Sequence[object]:
+    def _events_in(self, _feed: Feed, _position: int, _updates: Sequence[FeedUpdate]) -> Sequence[object]:
         return []
 
 
 class BookUpdates(Changes):
-    """Levels that changed, as they are now. The head moves only if one did, so an event begins where the last ended."""
+    """The levels that changed. The head moves only if one did, so an event begins where the last ended."""
 
     def __init__(self, reads: Reads, name: str, symbol: str) -> None:
         super().__init__(reads, name, symbol)
@@ -121,14 +131,14 @@ class BookUpdates(Changes):
             self._seen = sequence
         return self._head
 
-    def _events_after(self, feed: Feed, position: int) -> Sequence[object]:
-        updates = feed.updates_after(self.symbol, position)
-        if updates is None:
+    def _events_in(self, feed: Feed, position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
+        last = min(self._head, updates[-1].touched.last_sequence) if updates else self._head
+        if not updates:
             # The feed has forgotten some. An event behind a gap tells clients to load the book again.
-            updates, position = [], self._head - 1
+            position = last - 1
         instrument = feed.exchange.instruments[self.symbol]
         quantities = {(side, price): quantity for held in updates for side, price, quantity, _ in held.update.levels}
-        event = {**self._event("depthUpdate"), "U": position + 1, "u": self._head}
+        event = {**self._event("depthUpdate"), "U": position + 1, "u": last}
         for name, side in (("b", Side.BUY), ("a", Side.SELL)):
             levels = [(price, quantity) for (of_side, price), quantity in quantities.items() if of_side == side]
             event[name] = levels_to_json(levels, instrument)

@@ -18,7 +18,7 @@ from raftbook.desk.node_desk import NodeVisit
 from raftbook.desk.request import Request
 from raftbook.doors.binance.common.backend import Backend
 from raftbook.doors.binance.common.errors import MALFORMED, NO_SBE, REPEATED, BinanceError
-from raftbook.doors.binance.common.time_unit import InMicroseconds, in_microseconds, wants_microseconds
+from raftbook.doors.binance.common.time_unit import channel_in_microseconds, in_microseconds, wants_microseconds
 from raftbook.doors.callers import caller_of
 from raftbook.doors.session import Session
 from raftbook.json_format import Json
@@ -85,7 +85,7 @@ class MessageSession(Session):
         self._outlet.say(in_microseconds(message) if self._has_microseconds else message)
 
     def _follow(self, place: Place, channel: MessageChannel, options: SubscriptionOptions) -> None:
-        self._visit.follow(place, InMicroseconds(channel) if self._has_microseconds else channel, options)
+        self._visit.follow(place, channel_in_microseconds(channel) if self._has_microseconds else channel, options)
 
     def _answer_commands(self, requests: Sequence[Request]) -> None:
         """Only a session that enters commands gets answers."""

@@ -196,14 +196,14 @@ class ApiSession(MessageSession):
 
         subscription_id = self._subscription_count
         self._subscription_count += 1
-        events = AccountEvents(signer.account, subscription_id, reads.feed, start_again)
+        events = AccountEvents(signer.account, subscription_id, start_again)
         self._listening[subscription_id] = _Listening(events, signer, is_by_logon)
-        await events.find_pasts(reads)
+        index = await events.begin(reads, self._backend.desk.slices, self._visit.caller.name)
 
         def begin() -> None:
             if subscription_id not in self._listening or not socket.is_open:
                 return  # It has ended meanwhile.
-            self._follow(events.key, events, SubscriptionOptions(Encoding.JSON, events.first_index, 0.0, start_again))
+            self._follow(events.key, events, SubscriptionOptions(Encoding.JSON, index, 0.0, start_again))
 
         asyncio.get_running_loop().call_soon(begin)  # When the answer is written.
         return {"subscriptionId": subscription_id}

@@ -15,10 +15,9 @@ which are written a slice at a time. An answer stays a list of pieces until it i
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_right
+from array import array
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from functools import cache
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeGuard, TypeVar, cast, overload
 from weakref import WeakValueDictionary
@@ -59,35 +58,30 @@ class Items(NamedTuple):
     write: Callable[[Any], object]
 
 
-class Packed(Sequence[_T]):
-    """A long list whose parts are bytes until they are read. A million objects would take long even to free."""
+class Packed(Sequence[bytes]):
+    """A long list of byte strings in one buffer. A million objects would take long even to free."""
 
-    def __init__(self, decode: Callable[[bytes], Sequence[_T]]) -> None:
-        self._decode = decode
-        self._parts: list[bytes] = []
-        self._firsts = [0]
-        self._latest: tuple[int, Sequence[_T]] = -1, ()
+    def __init__(self) -> None:
+        self._data = bytearray()
+        self._starts = array("Q", [0])
 
-    def add(self, part: bytes, count: int) -> None:
-        """Appends `count` values, which `decode` makes of `part`."""
-        self._parts.append(part)
-        self._firsts.append(self._firsts[-1] + count)
+    def extend(self, values: Iterable[bytes]) -> None:
+        for value in values:
+            self._data += value
+            self._starts.append(len(self._data))
 
     def __len__(self) -> int:
-        return self._firsts[-1]
+        return len(self._starts) - 1
 
     @overload
-    def __getitem__(self, at: int) -> _T: ...
+    def __getitem__(self, at: int) -> bytes: ...
     @overload
-    def __getitem__(self, at: slice) -> Sequence[_T]: ...
-    def __getitem__(self, at: int | slice) -> _T | Sequence[_T]:
+    def __getitem__(self, at: slice) -> Sequence[bytes]: ...
+    def __getitem__(self, at: int | slice) -> bytes | Sequence[bytes]:
         if isinstance(at, slice):
             return [self[one] for one in range(len(self))[at]]
         at = range(len(self))[at]
-        place = bisect_right(self._firsts, at) - 1
-        if self._latest[0] != place:
-            self._latest = place, self._decode(self._parts[place])
-        return self._latest[1][at - self._firsts[place]]
+        return bytes(self._data[self._starts[at] : self._starts[at + 1]])
 
 
 class _Queue:
@@ -159,17 +153,18 @@ class Slices:
             await self.turn()
             return await written_by_child(_in_slices(begin()))
 
-    async def values(self, client: str, size: int, begin: Callable[[], Iterable[_T]], kind: object) -> Sequence[_T]:
-        """As `pieces`, for values that do not change, all of one moment. `kind` is their type, for MessagePack."""
+    async def values(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> Sequence[bytes]:
+        """As `pieces`, for a list of encoded values. All of them are from the state that `begin` sees."""
         if size <= LARGEST_COPY or not self.may_fork:
             async with self.reading(client, size):
                 return list(begin())
         async with self._forked.place(client):
             await self.turn()
-            parts = await written_by_child(_packed_parts(begin()))
-        packed = Packed[_T](_decoder_of(kind))
-        for count, part in zip(parts[::2], parts[1::2], strict=True):
-            packed.add(part, int(count))
+            parts, packed = await written_by_child(_packed_parts(begin())), Packed()
+            parts.reverse()
+            while parts:
+                packed.extend(msgspec.msgpack.decode(parts.pop()))
+                await self.turn()
         return packed
 
     async def parts(self, values: Sequence[_T]) -> AsyncIterator[Sequence[_T]]:
@@ -207,17 +202,10 @@ def _in_slices(pieces: Iterable[bytes]) -> Iterator[bytes]:
     yield bytes(waiting)
 
 
-def _packed_parts(values: Iterable[object]) -> Iterator[bytes]:
-    """Each part comes after the number of its values."""
+def _packed_parts(values: Iterable[bytes]) -> Iterator[bytes]:
     left = iter(values)
-    while part := list(islice(left, PART)):
-        yield b"%d" % len(part)
+    while part := list(islice(left, 10 * PART)):
         yield msgspec.msgpack.encode(part)
-
-
-@cache
-def _decoder_of(kind: Any) -> Callable[[bytes], Any]:
-    return msgspec.msgpack.Decoder(list[kind]).decode
 
 
 def pieces_of(document: object, media_type: str) -> Iterator[bytes]:

@@ -13,6 +13,7 @@ from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from cli.main import app
+from raftbook.desk.feeds import delivery
 from raftbook.doors.fix.protocol import market
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls, client_context
@@ -137,7 +138,9 @@ async def test_a_bid_and_an_offer_at_the_floor_of_a_contract_keep_their_sides():
             assert has(*await client.ask(), f"268=1|279=0|269={entry_type}|55=P|270=-5|271=1")
 
 
-async def test_books_of_every_depth_follow_the_exchange():
+@pytest.mark.parametrize("step_events", [1, 1_000])
+async def test_books_of_every_depth_follow_the_exchange(monkeypatch, step_events):
+    monkeypatch.setattr(delivery, "STEP_EVENTS", step_events)
     draw, books, traded = random.Random(1), {depth: {} for depth in (0, 1, 3)}, []
     async with Venue() as venue:
         client = await venue.log_on()

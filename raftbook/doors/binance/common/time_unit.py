@@ -8,14 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, cast
 
 import msgspec
 
-from raftbook.desk.feeds.delivery import MessageChannel
+from raftbook.desk.feeds.delivery import EntryChannel, MessageChannel, UpdateChannel
 from raftbook.doors.binance.common.errors import INVALID_TIME_UNIT, BinanceError
 from raftbook.doors.binance.common.market_shapes import Kline
 from raftbook.feed import Feed
+from raftbook.feed.feed import FeedEntry
+from raftbook.feed.symbol_feed import FeedUpdate
 from raftbook.server.formats.slices import Items
 
 _MILLISECOND: Final = 1_000
@@ -77,7 +79,13 @@ def _end_of(millisecond: int) -> int:
     return (millisecond + 1) * _MILLISECOND - 1
 
 
-class InMicroseconds:
+def channel_in_microseconds(channel: MessageChannel) -> MessageChannel:
+    if isinstance(channel, UpdateChannel):
+        return _UpdatesInMicroseconds(channel)
+    return _EntriesInMicroseconds(channel) if isinstance(channel, EntryChannel) else _InMicroseconds(channel)
+
+
+class _InMicroseconds:
     """A channel of `Delivery` with the messages of another. They are converted once for all who read it."""
 
     def __init__(self, channel: MessageChannel) -> None:
@@ -96,3 +104,18 @@ class InMicroseconds:
     def messages_after(self, feed: Feed, position: int, /) -> Sequence[object] | None:
         messages = self._channel.messages_after(feed, position)
         return None if messages is None else [*map(in_microseconds, messages)]
+
+
+class _EntriesInMicroseconds(_InMicroseconds):
+    def messages_of_entries(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
+        return [*map(in_microseconds, cast("EntryChannel", self._channel).messages_of_entries(feed, position, entries))]
+
+
+class _UpdatesInMicroseconds(_InMicroseconds):
+    @property
+    def symbol(self) -> str:
+        return cast("UpdateChannel", self._channel).symbol
+
+    def messages_of_updates(self, feed: Feed, position: int, updates: Sequence[FeedUpdate], /) -> Sequence[object]:
+        messages = cast("UpdateChannel", self._channel).messages_of_updates(feed, position, updates)
+        return [*map(in_microseconds, messages)]

@@ -124,7 +124,7 @@ async def _changed_at(call: Call) -> int:
     now = exchange.time
     if any(instrument.fee_account == name for instrument in exchange.instruments.values()):
         return now  # The history does not find trades by who gets their fees.
-    if len(exchange.registry.open_orders(name)) > _MOST_OPEN_ORDERS:
+    if reads.feed.open_order_count(name) > _MOST_OPEN_ORDERS:
         return now
     found = await if_answered(reads, lambda: last_change(reads, name), _PATIENCE_S)
     return now if found is None else found

@@ -38,9 +38,9 @@ def placing(form: Form) -> Handler:
             raise below_level(call, "An order list")
         for _ in command.orders:
             call.order_counts.add(command.account)
-        if _fault_of(call, command, instrument) is not None:
+        if await _fault_of(call, command, instrument) is not None:
             await catch_up(call)  # This node may have been behind.
-            if (fault := _fault_of(call, command, instrument)) is not None:
+            if (fault := await _fault_of(call, command, instrument)) is not None:
                 raise BinanceError(fault)
         execution = await submit(call, command)
         if not execution.accepted:
@@ -52,12 +52,12 @@ def placing(form: Form) -> Handler:
     return place_list
 
 
-def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fault | None:
-    """What Binance refuses, and the exchange would accept. O(open orders of the account)."""
+async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fault | None:
+    """What Binance refuses, and the exchange would accept."""
     exchange = call.reads.state.exchange
     if any(_is_in_use(exchange, order) for order in command.orders):
         return None  # It may be a copy, which only the exchange can tell.
-    if live_list(call, None, command.client_list_id):
+    if await live_list(call, None, command.client_list_id):
         return DUPLICATE
     if call.is_strict and command.list_type is not ListType.OTO:
         last = exchange.books[command.symbol].last_price if command.list_type is ListType.OCO else None
@@ -114,9 +114,9 @@ async def cancel(call: Call) -> object:
     list_id, name = values["orderListId"], values["listClientOrderId"]
     if list_id is None and name is None:
         raise BinanceError(MALFORMED, "orderListId")
-    if not (orders := live_list(call, list_id, name, instrument.symbol)):
+    if not (orders := await live_list(call, list_id, name, instrument.symbol)):
         await catch_up(call)
-        orders = live_list(call, list_id, name, instrument.symbol)
+        orders = await live_list(call, list_id, name, instrument.symbol)
     for order in reversed(orders):  # Exits outlive their entry.
         try:
             execution = await execute(call, CancelOrder(signer.account, order.order_id, None, signer.not_after))

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Collection, Sequence
-from typing import Final
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import islice
+
+from msgspec import msgpack
 
 from raftbook.desk.order_pasts import (
     Change,
     KnownOrder,
     best_known,
+    best_known_parts,
     changes_of,
     ended_orders,
     entered_terms,
     known_orders,
 )
-from raftbook.desk.order_search import Conditions, find_orders, known_count
+from raftbook.desk.order_search import Conditions, found_orders, search_size
 from raftbook.doors.binance.common import shapes
 from raftbook.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.doors.binance.common.errors import (
@@ -30,13 +34,11 @@ from raftbook.doors.binance.handlers.new_orders import LEVEL, below_level
 from raftbook.history.items import PreventedMatch
 from raftbook.history.questions import Find, FindEnds
 from raftbook.json_format import Json
-from raftbook.server.formats.slices import Items
+from raftbook.server.formats.slices import Items, Packed
 from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus
-
-_AT_ONCE: Final = 1_000
-"""A search by time asks the history about so many orders at a time."""
 
 
 async def catch_up(call: Call) -> None:
@@ -95,61 +97,75 @@ async def _forgotten_order(call: Call, order_id: int, client_order_id: str | Non
 async def open_orders(call: Call) -> Items:
     instruments = call.reads.state.exchange.instruments
     symbol = None if call.values["symbol"] is None else call.instrument().symbol
-    found = [one for one in await account_orders(call, symbol, LIVE_STATUSES) if is_listed(instruments[one.symbol])]
-    return _written(call, await best_known(call.reads, found))
+    found = await account_orders(
+        call, symbol, LIVE_STATUSES, lambda orders: (one for one in orders if is_listed(instruments[one.symbol]))
+    )
+    documents = Packed()
+    async for part in best_known_parts(call.reads, call.desk.slices.parts(found)):
+        documents.extend(msgpack.encode(shapes.known_order_to_json(one, instruments[one.order.symbol])) for one in part)
+    return Items(documents, msgpack.decode)
 
 
 async def all_orders(call: Call) -> Items:
     """By rising id: from `orderId` or `startTime` on, or else the latest. Times are those of the last change."""
-    symbol, values = call.instrument().symbol, call.values
+    instrument, values = call.instrument(), call.values
     from_id, from_time, to_time, limit = values["orderId"], values["startTime"], values["endTime"], values["limit"]
-    times = range(*call.times())
+    symbol, times = instrument.symbol, range(*call.times())
+    known: list[KnownOrder] = []
     if from_time is None and to_time is None:
-        found = await account_orders(call, symbol, tuple(OrderStatus), from_id or 0)
-        known = await known_orders(call.reads, found[-limit:] if from_id is None else found[:limit])
+
+        def page(orders: Iterator[OrderState]) -> Iterable[OrderState]:
+            return deque(orders, limit) if from_id is None else islice(orders, limit)
+
+        found = await account_orders(call, symbol, tuple(OrderStatus), page, from_id or 0)
+        known = await known_orders(call.reads, [*map(decode_order, found)])
     elif from_id is not None:
-        known = await _changed_in(call, await account_orders(call, symbol, tuple(OrderStatus), from_id), times, limit)
+        async for part in call.desk.slices.parts(await account_orders(call, symbol, tuple(OrderStatus), iter, from_id)):
+            known += (await _changed_in(call, part, times))[: limit - len(known)]
+            if len(known) == limit:
+                break
     else:
         known = await _by_time(call, symbol, times, limit, newest_first=from_time is None)
-    return _written(call, known)
+    return Items(known, lambda one: shapes.known_order_to_json(one, instrument))
 
 
-async def _changed_in(call: Call, orders: Sequence[OrderState], times: range, limit: int) -> list[KnownOrder]:
-    """The first `limit` of the orders whose last change is at one of these times."""
-    found: list[KnownOrder] = []
-    for first in range(0, len(orders), _AT_ONCE):
-        known = await known_orders(call.reads, orders[first : first + _AT_ONCE])
-        found += [one for one in known if one.changed_at in times]
-        if len(found) >= limit:
-            break
-    return found[:limit]
+async def _changed_in(call: Call, orders: Sequence[bytes], times: range) -> list[KnownOrder]:
+    """The orders whose last change is at one of these times."""
+    return [one for one in await known_orders(call.reads, [*map(decode_order, orders)]) if one.changed_at in times]
 
 
 async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_first: bool) -> list[KnownOrder]:
     """The orders that changed first, or last. So a client that goes on from there misses none."""
-    live = await _changed_in(call, await account_orders(call, symbol, LIVE_STATUSES), times, sys.maxsize)
+
+    def page_of(orders: Iterable[KnownOrder]) -> list[KnownOrder]:
+        by_id = {one.order.order_id: one for one in orders}
+        return sorted(by_id.values(), key=lambda one: one.changed_at, reverse=newest_first)[:limit]
+
+    live: list[KnownOrder] = []
+    async for part in call.desk.slices.parts(await account_orders(call, symbol, LIVE_STATUSES, iter)):
+        live = page_of([*live, *await _changed_in(call, part, times)])
     accounts = (call.known_signer.account,)
     question = Find(
         "orders", limit, accounts, symbol, from_time=times.start, to_time=times.stop, newest_first=newest_first
     )
-    by_id = {one.order.order_id: one for one in (*live, *await ended_orders(call.reads, question))}
-    page = sorted(by_id.values(), key=lambda one: one.changed_at, reverse=newest_first)[:limit]
-    return sorted(page, key=lambda one: one.order.order_id)
+    return sorted(page_of([*live, *await ended_orders(call.reads, question)]), key=lambda one: one.order.order_id)
 
 
 async def account_orders(
-    call: Call, symbol: str | None, statuses: Collection[OrderStatus], from_order_id: int = 0
-) -> list[OrderState]:
-    """The orders of the account, by rising id."""
-    exchange = call.reads.state.exchange
+    call: Call,
+    symbol: str | None,
+    statuses: Collection[OrderStatus],
+    choose: Callable[[Iterator[OrderState]], Iterable[OrderState]],
+    from_order_id: int = 0,
+) -> Sequence[bytes]:
+    """What `choose` takes of the account's orders, which it gets by rising id. They are encoded, and may be many."""
     conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
-    async with call.desk.reading(call.caller, known_count(exchange, conditions)):
-        return await find_orders(call.reads.state.exchange, conditions, sys.maxsize, call.desk.slices.turn)
 
+    def chosen() -> Iterator[bytes]:
+        yield from map(encode_plain, choose(found_orders(call.reads.state.exchange, conditions)))
 
-def _written(call: Call, orders: Sequence[KnownOrder]) -> Items:
-    instruments = call.reads.state.exchange.instruments
-    return Items(orders, lambda known: shapes.known_order_to_json(known, instruments[known.order.symbol]))
+    size = search_size(call.reads.state.exchange, conditions, sys.maxsize)
+    return await call.desk.slices.values(call.caller.name, size, chosen)
 
 
 # --- Changes of one order ---------------------------------------------------------------------------------------------

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass
 from enum import StrEnum
+from heapq import nsmallest
+from itertools import islice
 from typing import Final
 
 from raftbook.doors.fix.protocol import kinds, tags
@@ -15,7 +17,7 @@ from raftbook.doors.fix.protocol.codec import SOH, Field, Message, Outgoing, enc
 from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.feed import Feed
 from raftbook.feed.channels import OwnFormat
-from raftbook.feed.netting import quantities_before, side_and_price
+from raftbook.feed.netting import quantities_after, quantities_before, side_and_price
 from raftbook.feed.symbol_feed import FeedUpdate
 from raftbook.json_format import decimal_text
 from raftbook.json_format.numbers import price_text
@@ -171,15 +173,20 @@ class BookChannel(OwnFormat):
         if updates is None:
             text = f"this node has missed trades of {self.symbol}; log on and subscribe again"
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, text)))] if _TRADE in self.entry_types else None
+        return self._messages(feed, updates, self.depth)
+
+    def _messages(self, feed: Feed, updates: Sequence[FeedUpdate], depth: int) -> list[bytes]:
+        """With a `depth`, the updates must reach up to the present."""
         if self.is_too_deep(feed):
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, f"{self.symbol}: {TOO_DEEP}")))]
         instrument = feed.exchange.instruments[self.symbol]
         entries = [*self._trades(updates, instrument)] if _TRADE in self.entry_types else []
-        before = quantities_before(held.touched.changes for held in updates) if self._sides(feed) else {}
+        records = [held.touched.changes for held in updates] if self._sides(feed) else []
+        before, after = quantities_before(records), quantities_after(records)
         changes = [
             (action, entry_type, price, quantity)
             for entry_type, side in self._sides(feed)
-            for action, price, quantity in _changes(side, before, self.depth)
+            for action, price, quantity in _changes(side, before, after, depth)
         ]
         if self.is_full_refresh:
             return [*self._incremental(entries), *([b"".join(self.snapshot(feed))] if changes else [])]
@@ -208,6 +215,15 @@ class BookChannel(OwnFormat):
             yield _packed(Outgoing(kinds.MARKET_DATA_INCREMENTAL_REFRESH, start + "".join(part)))
 
 
+class UncutChannel(BookChannel):
+    """The whole book, or trades alone. It needs no look at the book, so a subscriber can catch up in steps."""
+
+    __slots__ = ()
+
+    def messages_of_updates(self, feed: Feed, _position: int, updates: Sequence[FeedUpdate], /) -> list[bytes]:
+        return self._messages(feed, updates, 0)
+
+
 def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, Field]:
     return (
         (tags.MD_ENTRY_PX, price_text(price, instrument)),
@@ -215,22 +231,26 @@ def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, 
     )
 
 
-def _changes(side: BookSide, before: Mapping[int, int], depth: int) -> Iterator[tuple[str, int, int]]:
+def _changes(
+    side: BookSide, before: Mapping[int, int], after: Mapping[int, int], depth: int
+) -> Iterator[tuple[str, int, int]]:
     """Action, price and quantity of each level that differs within `depth`. O(changed levels + depth).
 
-    `before` has the earlier quantities of the changed levels of both sides, by key.
+    `before` and `after` have the quantities of the changed levels of both sides, by key.
     """
-    levels = ((*side_and_price(key), quantity) for key, quantity in before.items())
-    old: dict[int, int] = {price * side.sign: quantity for of_side, price, quantity in levels if of_side == side.side}
-    level_count = len(side.levels)
-    old_level_count = level_count + sum((quantity > 0) - (rank in side.levels) for rank, quantity in old.items())
-    if old and 0 < depth < max(level_count, old_level_count):
-        # Each changed level can have pushed one other level out of the depth.
-        new = {level.rank: level.quantity for level in side.best_levels(depth + len(old))}
-        old = dict(sorted(level for level in (new | old).items() if level[1])[:depth])
-        new = dict([*new.items()][:depth])
-    else:
-        new = {rank: side.levels[rank].quantity for rank in old if rank in side.levels}
+    old: dict[int, int] = {}
+    new: dict[int, int] = {}
+    for key, quantity in before.items():
+        of_side, price = side_and_price(key)
+        if of_side == side.side:
+            old[price * side.sign], new[price * side.sign] = quantity, after[key]
+    lost = sum(map(bool, old.values())) - sum(map(bool, new.values()))
+    if old and 0 < depth < len(side.levels) + max(0, lost):
+        # Each new level can have pushed one other level out of the depth.
+        added = sum(not quantity for quantity in old.values())
+        new = {level.rank: level.quantity for level in side.best_levels(depth + added)}
+        old = dict(nsmallest(depth, (level for level in (new | old).items() if level[1])))
+        new = dict(islice(new.items(), depth))
     for rank in sorted(old | new):
         was, quantity = old.get(rank, 0), new.get(rank, 0)
         if quantity != was:
@@ -256,7 +276,8 @@ def book_channels(message: Message) -> list[BookChannel]:
         raise NotServedError(Obstacle.DEPTH, text)
     if not symbols:
         raise NotServedError(Obstacle.UNKNOWN_SYMBOL, "the request has no Symbol (55)")
-    return [BookChannel(request_id, symbol, entry_types, depth, is_full) for symbol in symbols]
+    kind = BookChannel if depth and entry_types != _TRADE else UncutChannel
+    return [kind(request_id, symbol, entry_types, depth, is_full) for symbol in symbols]
 
 
 # --- Instruments -----------------------------------------------------------------------------------------------------

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final
 
-from msgspec import Raw
+from msgspec import Raw, msgpack
 from starlette.requests import Request
 
 from raftbook.desk.disclosure import is_own
-from raftbook.desk.order_search import Conditions, find_orders, known_count
+from raftbook.desk.order_search import Conditions, found_orders, search_size
 from raftbook.desk.order_warnings import warning_of_orders
 from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http import problem_codes
-from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
+from raftbook.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
 from raftbook.doors.v1.http.history import CURSOR, CURSOR_HEADER, FROM_TIME, HEADERS, SORT, TO_TIME, answer_from_history
 from raftbook.doors.v1.http.reports import status_of
 from raftbook.doors.v1.reading.query import (
@@ -41,7 +41,7 @@ from raftbook.json_format.report_text import order_text
 from raftbook.near_names import MOST_COMPARED, nearest
 from raftbook.server.formats.problems import malformed
 from raftbook.server.formats.slices import SMALL_READING, Items
-from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument
@@ -132,7 +132,7 @@ class OrderReadHandlers(Handlers):
         tag=_TAG,
         headers={NEXT_HEADER: "If there are more orders: the order id of the next page (`from_order_id`).", **HEADERS},
     )
-    async def list_orders(self, request: Request, query: Query) -> Reading | Answer:
+    async def list_orders(self, request: Request, query: Query) -> Answer:
         """Orders by rising order id. Without `status`, the answer has all orders that have not ended.
 
         The exchange remembers the last 500,000 ended orders of all accounts. The history has older ones, in the
@@ -145,22 +145,22 @@ class OrderReadHandlers(Handlers):
         accounts = caller_of(request.scope).accounts_for(query["account"])
         symbol, limit = query["symbol"], query["limit"]
         await settle_read(self._desk, query)
-        exchange = self._reads.state.exchange
         conditions = Conditions(
             accounts, symbol, SIDES.get(query["side"]), _STATUSES[query["status"]], query["from_order_id"]
         )
+        log_index = 0
 
-        async def read() -> Answer:
-            state = self._reads.state
-            exchange = state.exchange
-            page = await find_orders(exchange, conditions, limit + 1, self._desk.slices.turn)
-            headers = {NEXT_HEADER: str(page[limit].order_id)} if len(page) > limit else {}
-            # The orders are written later, when the trigger prices may have moved.
-            triggers = {one.order_id: exchange.trigger_price(one.order_id) for one in page if one.trailing_since}
-            listed = Items(page[:limit], lambda one: _text(one, triggers.get(one.order_id), exchange.instruments))
-            return Answer(listed, state.index, headers=headers)
+        def begin() -> Iterator[bytes]:
+            nonlocal log_index
+            log_index, exchange = self._reads.state.index, self._reads.state.exchange
+            return (_listed(order, exchange) for order in islice(found_orders(exchange, conditions), limit + 1))
 
-        return Reading(known_count(exchange, conditions), read)
+        size = search_size(self._reads.state.exchange, conditions, limit + 1)
+        page = await self._desk.slices.values(caller_of(request.scope).name, size, begin)
+        headers = {NEXT_HEADER: str(decode_order(_unlisted(page[limit])[0]).order_id)} if len(page) > limit else {}
+        instruments = self._reads.state.exchange.instruments
+        listed = Items(range(min(limit, len(page))), lambda at: _text(*_unlisted(page[at]), instruments))
+        return Answer(listed, log_index, headers=headers)
 
     async def _ended_orders(self, request: Request, query: Query) -> Answer:
         statuses, side = _STATUSES[query["status"]], SIDES.get(query["side"])
@@ -194,7 +194,7 @@ class OrderReadHandlers(Handlers):
         # Do not reveal that an order of another account exists.
         if order is None or not caller.is_for(order.account) or (account is not None and order.account != account):
             raise _unknown_order(exchange, account, name)
-        return Answer(_text(order, exchange.trigger_price(order.order_id), exchange.instruments), log_index)
+        return Answer(_text(*_unlisted(_listed(order, exchange)), exchange.instruments), log_index)
 
 
 def is_about_ended(query: Query) -> bool:
@@ -212,9 +212,17 @@ def _unknown_order(exchange: Exchange, account: str | None, name: int | str) -> 
     return ProblemError(404, "unknown_order", detail, members={"near": near})
 
 
-def _text(order: OrderState, trigger_price: int | None, instruments: Mapping[str, Instrument]) -> Raw:
-    text = order_text(encode_plain(order), instruments)
+def _listed(order: OrderState, exchange: Exchange) -> bytes:
+    """The order with its trigger price, which may have moved when the answer is written."""
+    return msgpack.encode((encode_plain(order), exchange.trigger_price(order.order_id)))
+
+
+_unlisted: Final = msgpack.Decoder(tuple[bytes, int | None]).decode
+
+
+def _text(order: bytes, trigger_price: int | None, instruments: Mapping[str, Instrument]) -> Raw:
+    text = order_text(order, instruments)
     if trigger_price is None:
         return Raw(text)
-    price = price_text(trigger_price, instruments[order.symbol])
+    price = price_text(trigger_price, instruments[decode_order(order).symbol])
     return Raw(b'%s,"trigger_price":"%s"}' % (text[:-1], price.encode()))
