@@ -1,30 +1,36 @@
-"""Cancels very many orders in parts.
+"""Makes the answer to a mass cancel name its orders, without holding the node's loop.
 
-The engine applies a `cancel_all` in one step. For 40,000 orders this takes half a second, in which the node's loop
-stands still. So most orders are canceled one by one first, in many entries of the log. Then the `cancel_all` cancels
-the rest, and the orders that came meanwhile. A `clear_book` goes the same way.
+A `cancel_all` has events for at most 1,000 orders. It only counts the others, which end in later entries. Below feature
+level 5 it ends all in one long step. So most orders are canceled one by one first, and the `cancel_all` cancels the
+rest, and the orders that came meanwhile. A `clear_book` goes the same way.
+
+A report with still more than MOST_NAMED events would take too long to write. Such a command is entered at once.
 """
 
 from __future__ import annotations
 
 import asyncio
+from itertools import chain
+from operator import attrgetter
 from typing import Final
 
 from msgspec.structs import replace
 
 from raftbook.desk.service import Service
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.state.order import Order
+from raftbook.engine.state.order import Order, OrderGroup
 from raftbook.errors import RaftbookError
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, ClearBook
 from raftbook.vocabulary.events import BookCleared, MassCanceled, OrderEvent, Rejection
 from raftbook.vocabulary.execution import Report
-from raftbook.vocabulary.types import VENUE_LEVEL
+from raftbook.vocabulary.types import VENUE_LEVEL, WORK_LEVEL
 
 AT_ONCE: Final = 250
 """How many orders the `cancel_all` itself cancels. There may be a few more."""
 PART: Final = 2_000
 """How many cancels are entered at a time. A node executes them in slices of some milliseconds."""
+MOST_NAMED: Final = 10_000
+"""From feature level 5 on, no more orders than these are canceled one by one."""
 PATIENCE_S: Final = 2.0
 """After this time the `cancel_all` is entered, however many orders are left."""
 
@@ -75,29 +81,29 @@ async def cancel_before(service: Service, command: CancelAll | ClearBook, wait_s
 
 
 def _orders_before(exchange: Exchange, command: CancelAll | ClearBook) -> list[Order]:
-    """The orders to cancel before the command. O(the open orders of its account or instrument).
+    """The orders to cancel before the command. O(groups of orders), and O(log n) for each that is named.
 
     One cancel ends a whole list. So only one order of a list is named, or the cancels of the others would be refused.
     """
+    groups = _cancelable(exchange, command)
+    count = sum(group.count for group in groups)
+    if count <= AT_ONCE or (count > MOST_NAMED and exchange.feature_level >= WORK_LEVEL):
+        return []
     named: dict[int, Order] = {}
-    for order in _cancelable(exchange, command)[:-AT_ONCE]:
+    for order in sorted(chain.from_iterable(groups), key=attrgetter("order_id"))[:-AT_ONCE]:
         named.setdefault(order.order_id if order.order_list is None else order.order_list.list_id, order)
     return list(named.values())
 
 
-def _cancelable(exchange: Exchange, command: CancelAll | ClearBook) -> list[Order]:
-    books = exchange.books
-    if isinstance(command, ClearBook):
-        book = books.get(command.symbol)
-        # Below its level the command will be refused, so nothing may be canceled for it.
-        return (
-            [] if book is None or book.refuses_cancels or exchange.feature_level < VENUE_LEVEL else book.live_orders()
-        )
-    symbol, side = command.symbol, command.side
+def _cancelable(exchange: Exchange, command: CancelAll | ClearBook) -> list[OrderGroup]:
+    if isinstance(command, CancelAll):
+        account, side = command.account, command.side
+    elif exchange.feature_level < VENUE_LEVEL:
+        return []  # The command will be refused, so nothing may be canceled for it.
+    else:
+        account, side = None, None
     return [
-        order
-        for order in exchange.registry.open_orders(command.account)
-        if (symbol is None or order.symbol == symbol)
-        and (side is None or order.side == side)
-        and not books[order.symbol].refuses_cancels
+        group
+        for group in exchange.registry.groups_of(account, command.symbol)
+        if side in (None, group.side) and not exchange.books[group.in_book.symbol].refuses_cancels
     ]

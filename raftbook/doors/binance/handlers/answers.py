@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import AsyncIterator, Sequence
 
 from raftbook.desk.list_pasts import best_known_lists
 from raftbook.desk.order_pasts import KnownOrder, best_known, entered_terms, known_orders
 from raftbook.doors.binance.common import list_shapes, shapes
-from raftbook.doors.binance.common.calls import Call
+from raftbook.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.doors.binance.handlers.account import fills
-from raftbook.errors import NotReadyError, OutcomeUnknownError
+from raftbook.errors import NotReadyError, OutcomeUnknownError, RaftbookError
+from raftbook.feed.feed import FeedEntry
 from raftbook.history.items import prevented_matches
 from raftbook.json_format import Json
 from raftbook.server.formats.slices import Items
-from raftbook.vocabulary.events import OrderEvent, OrderState
+from raftbook.vocabulary.events import MassCanceled, OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import EventKind
+from raftbook.vocabulary.types import MAX_INTEGER, EventKind
 
 
 def reason_of_end(execution: Execution, order_id: int) -> str | None:
@@ -93,3 +95,43 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None)
         return {**document, "transactionTime": time // shapes.MILLISECOND_NS, "orderReports": reports}
 
     return Items([*groups.values()], write)
+
+
+async def all_cancels(call: Call, symbol: str, execution: Execution) -> AsyncIterator[Execution]:
+    """For a `cancel_all` of all the account's orders in one instrument: its own cancels, and the later ones.
+
+    A later result is `execution` with the time and the cancels of one entry. Call it as soon as the report has come.
+    Raises OutcomeUnknownError if this node cannot name them all.
+    """
+    desk, account = call.desk, call.known_signer.account
+    *named, last = execution.events
+    if not isinstance(last, MassCanceled) or last.canceled_count <= len(named):
+        yield execution
+        return
+    unknown = OutcomeUnknownError("none of the orders can trade any more, but this node cannot list them all")
+    entries, index = deque[FeedEntry](), execution.log_index - 1
+    while True:
+        feed = desk.reads.feed
+        if (newer := feed.entries_after(index)) is None:
+            raise unknown
+        entries += newer
+        index, in_book = feed.index, feed.exchange.registry.in_book(account, symbol)
+        if in_book.count == sum(group.count for group in in_book.groups):
+            break
+        try:
+            await desk.catch_up(index + 1, is_linearizable=False, wait_s=TIMEOUT_S)
+        except RaftbookError as error:
+            raise unknown from error
+    yield execution
+    after, first_new_id = max(getattr(event, "sequence", None) or 0 for event in named), MAX_INTEGER
+    while entries:
+        entry, cancels = entries.popleft(), []
+        for event in entry.by_account.get(account, ()):
+            if isinstance(event, OrderEvent) and event.symbol == symbol and (event.sequence or 0) > after:
+                if event.kind is EventKind.ORDER_ACCEPTED and not event.duplicate:
+                    first_new_id = min(first_new_id, event.order.order_id)
+                elif event.kind is EventKind.ORDER_CANCELED and event.order.order_id < first_new_id:
+                    cancels.append(event)
+        if cancels:
+            yield execution.replaced(timestamp=entry.timestamp, events=tuple(cancels))
+        await desk.slices.turn()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
-from msgspec import Raw
+from msgspec import Raw, msgpack
 
 from raftbook.desk.list_pasts import best_known_lists, remembered_orders
 from raftbook.desk.order_pasts import KnownOrder, entered_terms
@@ -26,7 +26,7 @@ from raftbook.doors.binance.common.errors import (
     BinanceError,
     fault_of,
 )
-from raftbook.doors.binance.handlers.answers import canceled_documents, reason_of_end
+from raftbook.doors.binance.handlers.answers import all_cancels, canceled_documents, reason_of_end
 from raftbook.doors.binance.handlers.new_orders import LEVEL, OF_MATCHING, below_level, check_order, new_order
 from raftbook.doors.binance.handlers.order_reads import catch_up, find_order, named_order
 from raftbook.doors.binance.handlers.orders import (
@@ -41,7 +41,7 @@ from raftbook.doors.binance.handlers.orders import (
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import RaftbookError
 from raftbook.json_format import Json
-from raftbook.server.formats.slices import Items
+from raftbook.server.formats.slices import Items, Packed
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderEvent, OrderState
@@ -77,10 +77,14 @@ async def _cancel(cancellation: Cancellation) -> Execution:
 async def cancel_all(call: Call) -> Items:
     instrument, signer = call.instrument(), call.known_signer
     execution = await execute(call, CancelAll(signer.account, instrument.symbol, None, signer.not_after))
-    documents = await canceled_documents(call, execution, None)
-    if not documents.values:
+    documents = Packed()
+    async for cancels in all_cancels(call, instrument.symbol, execution):
+        groups, write = await canceled_documents(call, cancels, None)
+        async for part in call.desk.slices.parts(groups):
+            documents.extend(msgpack.encode(write(group)) for group in part)
+    if not documents:
         raise BinanceError(NOT_CANCELED)
-    return documents
+    return Items(documents, msgpack.decode)
 
 
 # --- Cancel and replace -----------------------------------------------------------------------------------------------

@@ -5,6 +5,7 @@ from __future__ import annotations
 import httpx
 import pytest
 
+from raftbook.desk import mass_cancels
 from raftbook.desk.mass_cancels import AT_ONCE, PART
 from raftbook.json_format import command_from_fields
 from raftbook.process.node_app import NodeApp
@@ -165,3 +166,12 @@ async def test_an_order_that_waits_behind_it_does_not_enter_a_node_that_has_begu
 
         assert (answers[1]["report"]["status"], answers[2]["error"]["code"]) == ("accepted", "draining")
         assert node.state.exchange.orders() == []
+
+
+async def test_of_very_many_orders_it_names_the_first_and_counts_all(http, market, monkeypatch):
+    monkeypatch.setattr(mass_cancels, "MOST_NAMED", ORDERS - 1)
+
+    *canceled, last = (await http.delete("/v1/orders", params={"account": "alice"})).json()["events"]
+
+    assert [event["client_order_id"] for event in canceled] == [f"a{number}" for number in range(1_000)]
+    assert (last["canceled_count"], market.canceled) == (ORDERS, [1_000])
