@@ -71,7 +71,11 @@ class ReportWriter:
             return _Raw(self._out.getvalue())
         # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
         json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self.instruments)
-        json["events"] = Items(_visible(execution, self._caller), self._event_json)
+        if self._sees_all:
+            events = execution.each_event()
+            json["events"] = Items(range(execution.event_count), lambda _: self._event_json(next(events)))
+        else:
+            json["events"] = Items(_visible(execution, self._caller), self._event_json)
         return json
 
     def _event_json(self, event: Event) -> Json:

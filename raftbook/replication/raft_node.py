@@ -108,6 +108,7 @@ class RaftNode:
         )
         self._comparisons: dict[str, Comparison] = {}
         self._election_deadline: float
+        self._patient_until = self._leader_heard_at = float("-inf")
         self._plan_first_election()
         self.lacks_room_bytes = 0
         """How large a snapshot from the leader was, for which the disk had no room."""
@@ -116,7 +117,6 @@ class RaftNode:
         self._notices = CommitNotices(settings.notice_wait_s)
         self._synced_position = wal.durable_position
         self._synced_at = clock()
-        self._leader_heard_at = float("-inf")
         self.resignation = ""
         """Why this member leads no longer, in words; it means nothing before it has led."""
         self._hand_over: HandOver | None = None
@@ -487,7 +487,7 @@ class RaftNode:
 
     def _postpone_election(self) -> None:
         timeout_s = self._random.uniform(self._settings.election_timeout_min_s, self._settings.election_timeout_max_s)
-        self._election_deadline = self._clock() + timeout_s
+        self._election_deadline = max(self._clock(), self._patient_until) + timeout_s
 
     def _adopt_term(self, term: int) -> None:
         if term > self._core.term:
@@ -763,7 +763,8 @@ class RaftNode:
                 break
 
     def _allow_for_long_entry(self, duration_s: float) -> None:
-        """Its peers have to apply the same entry, so their silence is no sign of a failure."""
+        """Its peers have to apply the same entry, so their silence is no failure, even after a message."""
+        self._patient_until = self._clock() + duration_s
         self.stood_still(duration_s)
         self._core.wait_longer(duration_s)
         self._synced_at = self._clock()

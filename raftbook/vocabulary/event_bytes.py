@@ -329,7 +329,7 @@ def without_unset(fields: Iterable[Any], least: int) -> list[Any]:
 
 def decode_events(raw: bytes, count: int) -> tuple[Event, ...]:
     """The events that the engine has written one after the other. O(size)."""
-    return tuple([_decode_event(event) for event in split_events(raw, count)])
+    return tuple([decode_event(event) for event in split_events(raw, count)])
 
 
 def split_events(raw: bytes, count: int) -> list[bytes]:
@@ -346,7 +346,7 @@ def of_kind(events: list[bytes], kind: int) -> list[bytes]:
     return [event for event in events if kind_of(event) == kind]
 
 
-def _decode_event(raw: bytes) -> Event:
+def decode_event(raw: bytes) -> Event:
     kind = EVENT_CLASSES[kind_of(raw)]
     if kind is not Rejection:
         event: Event = _decoders[kind](raw)

@@ -13,6 +13,7 @@ from raftbook.vocabulary.event_bytes import (
     TRUE,
     after_fields,
     are_orders,
+    decode_event,
     decode_events,
     decode_order,
     decode_orders,
@@ -240,6 +241,16 @@ class Execution:
             self._events = decode_events(self.event_bytes(), self.event_count)
         return self._events
 
+    def each_event(self) -> Iterator[Event]:
+        """The events, each decoded only when its turn comes. An uncross can have millions."""
+        if self.result is None:
+            yield from self.events
+            return
+        raw, at = self.result.events, self.first
+        while at < self.end:
+            begin, at = at, after_fields(raw, at, 1)
+            yield decode_event(raw[begin:at])
+
     @property
     def order(self) -> OrderState | None:
         named = self._named()
@@ -301,24 +312,27 @@ class Execution:
 
     def replaced(self, **changes: Any) -> Execution:
         """A copy with other values in the named fields."""
-        return Execution(**{**dict(zip(_FIELDS, self._values(), strict=True)), **changes})
+        values = self._values(() if "events" in changes else self.events)
+        return Execution(**{**dict(zip(_FIELDS, values, strict=True)), **changes})
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Execution) and self._values() == other._values()
+        return isinstance(other, Execution) and self._values(self.events) == other._values(other.events)
 
     def __hash__(self) -> int:
         return hash((self.origin, self.sequence))
 
     def __repr__(self) -> str:
-        values = ", ".join([f"{name}={value!r}" for name, value in zip(_FIELDS, self._values(), strict=True)])
+        values = ", ".join(
+            [f"{name}={value!r}" for name, value in zip(_FIELDS, self._values(self.events), strict=True)]
+        )
         return f"Execution({values})"
 
     def __reduce__(self) -> tuple[type[Execution], tuple[object, ...]]:
         """For copies."""
-        return Execution, self._values()
+        return Execution, self._values(self.events)
 
-    def _values(self) -> tuple[object, ...]:
-        return self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, self._named(), self.events
+    def _values(self, events: tuple[Event, ...]) -> tuple[object, ...]:
+        return self.origin, self.sequence, self.log_index, self.timestamp, self.accepted, self._named(), events
 
 
 def execution_of_bytes(

@@ -66,3 +66,18 @@ def test_an_entry_that_takes_seconds_keeps_the_leader(monkeypatch, leader_s, fol
         cluster.run_for(3.0)
         assert leader.leads
         assert {node.raft.term for node in cluster.running} == {term}
+
+
+def test_a_follower_stays_patient_after_a_long_entry_even_if_it_hears_the_leader_once_more():
+    """The leader may stand still again, while it hands out the events."""
+    with acme_cluster() as cluster:
+        leader = cluster.settle()
+        term = leader.raft.term
+        for node in cluster.running:
+            node.raft._allow_for_long_entry(3.0)
+        cluster.run_for(0.2)
+        leader.pause()
+        cluster.run_for(1.5)
+        leader.resume()
+        cluster.settle()
+        assert {node.raft.term for node in cluster.running} == {term}

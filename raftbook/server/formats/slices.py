@@ -52,7 +52,7 @@ _MAP: Final = 0xA0
 
 
 class Items(NamedTuple):
-    """An array in an answer. `write` makes an element from each of `values`, which must not change any more."""
+    """An array in an answer. `write` gets each of `values` once, in order. They must not change any more."""
 
     values: Sequence[Any]
     write: Callable[[Any], object]
