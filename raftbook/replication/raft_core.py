@@ -88,11 +88,11 @@ class RaftCore:
         """Note that a peer answered: a leader that a majority of the voters stopped answering steps down."""
         self._core._SyncObj__lastResponseTime[self._node(peer)] = self._clock()
 
-    def wait_longer(self, duration_s: float) -> None:
-        """A leader gives its followers so much more time to answer."""
+    def excuse_silence(self) -> None:
+        """A leader counts all peers as if they had just answered."""
         times = self._core._SyncObj__lastResponseTime
         for node in times:
-            times[node] += duration_s
+            times[node] = self._clock()
 
     def answered_at(self, peer: str) -> float:
         """When `peer` last answered this leader. For a voter at least when it got its vote, or this leader began."""

@@ -269,6 +269,8 @@ class RaftNode:
         self._watch_disk()
         led = self.leads
         if led:
+            if self._clock() < self._patient_until:
+                self._core.excuse_silence()
             if len(self.voters) > 1 and self._disk_stalls:
                 # Its followers would wait for its disk for ever: a commit needs the leader's own.
                 self.resignation = f"its disk has not written anything for {self._settings.fallback_timeout_s:g} s"
@@ -766,7 +768,7 @@ class RaftNode:
         """Its peers have to apply the same entry, so their silence is no failure, even after a message."""
         self._patient_until = self._clock() + duration_s
         self.stood_still(duration_s)
-        self._core.wait_longer(duration_s)
+        self._core.excuse_silence()
         self._synced_at = self._clock()
 
     def show_leadership(self) -> None:
