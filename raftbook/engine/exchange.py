@@ -156,7 +156,7 @@ def _tick(state: State, _command: Tick) -> None:
     state.journal.ticked()
 
 
-def _raise_level(state: State, command: RaiseLevel) -> None:
+def _raise_level(state: Exchange, command: RaiseLevel) -> None:
     if command.level > NEWEST_LEVEL:
         raise LevelUnknownError(
             f"entry {state.journal.log_index} of the log raises the feature level to {command.level}, but this release "
@@ -164,6 +164,7 @@ def _raise_level(state: State, command: RaiseLevel) -> None:
         )
     state.feature_level = max(state.feature_level, command.level)
     state.journal.changed(LEVEL_RAISED, state.feature_level)
+    state.sessions.measure_room(state)
     state.rechecks_auctions = len(state.journal.auctions) > 0
 
 

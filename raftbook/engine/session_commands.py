@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import SessionMark
 
-_NAME_IN_USE: Final = "this session has used the name before; give each request a name of its own"
+NAME_IN_USE: Final = "this session has used the name before; give each request a name of its own"
 _NO_SUCH_ORDER: Final = "this session has no such order; name one of its own by its current or its first name"
 _NO_ORDERS: Final = array_head(0)
 
@@ -86,7 +86,7 @@ def execute_for_session(state: State, sessions: Sessions, raw: bytes, begin: i64
     elif isinstance(command, SessionLogoff):
         _logoff(state, sessions, session, command)
     else:
-        _mark(state, session, command)
+        _mark(state, sessions, session, command)
     return None
 
 
@@ -102,12 +102,19 @@ def _connected(state: State, sessions: Sessions, session_id: int, connection: in
 
 
 def forget_idle_sessions(state: State, sessions: Sessions) -> None:
-    """Forget those whose time has come, by id. O(1) if there are none."""
+    """Forget those whose time has come, by id. O(1) if there are none.
+
+    To free reports takes time. So when many are gone, the other sessions wait for the next entry.
+    """
     if sessions.forget_at is not None and sessions.forget_at <= state.journal.time:
+        fewest = sessions.report_count - sessions.room.spare_of_one
         for session in [*sessions.by_id.values()]:
+            if sessions.has_rooms and sessions.report_count <= fewest:
+                break
             time = forget_time(session)
             if time is not None and time <= state.journal.time:
                 _forget(state, sessions, session)
+        sessions.find_forget_time()
 
 
 def _reject(state: State, reason: Reason) -> None:
@@ -128,6 +135,11 @@ def _logon(state: State, sessions: Sessions, command: SessionLogon) -> None:
         _reject(state, reason)
         return
     if session is None:
+        if not sessions.has_room_for(command.account, command.session_type):
+            idle = sessions.giving_way_to(command.account, command.session_type, state.journal.time)
+            assert idle is not None, "otherwise the logon is refused"
+            _forget(state, sessions, idle)
+            sessions.find_forget_time()
         session = sessions.create(state, command.account, command.suffix, command.session_type)
     elif command.next_outgoing is not None:
         session.outbox.mark(command.next_outgoing, False)
@@ -156,16 +168,18 @@ def _refusal_of_logon(
             return Reason.STALE_CONNECTION
         return None if session.outbox.allows(command.next_outgoing) else Reason.WRONG_NUMBER
     if session is None:
-        return None if sessions.has_room_for(command.account, command.session_type) else Reason.TOO_MANY_SESSIONS
+        may_create = sessions.may_create(command.account, command.session_type, state.journal.time)
+        return None if may_create else Reason.TOO_MANY_SESSIONS
     return Reason.WRONG_NUMBER if session.awaits_reset and not command.resets else None
 
 
-def _mark(state: State, session: Session, command: SessionMark) -> None:
+def _mark(state: State, sessions: Sessions, session: Session, command: SessionMark) -> None:
     if not session.outbox.allows(command.next_outgoing):
         _reject(state, Reason.WRONG_NUMBER)
         return
     session.next_incoming = max(session.next_incoming, command.next_incoming)
-    session.outbox.mark(command.next_outgoing, command.sends_reports)
+    most_numbered = sessions.room.most_numbered if sessions.has_rooms else None
+    session.outbox.mark(command.next_outgoing, command.sends_reports, most_numbered)
     _tell(state, session, SESSION_CHANGED)
 
 
@@ -193,6 +207,7 @@ def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
         _end_connection(state, sessions, session, None, False)
     if command.action == SessionAction.FORGET:
         _forget(state, sessions, session)
+        sessions.find_forget_time()
         return
     if command.action == SessionAction.RESET:
         session.reset()
@@ -263,8 +278,11 @@ def _carry_out(state: State, sessions: Sessions, session: Session, command: Requ
         return _new_list(state, session, inner)
     if isinstance(inner, CancelAll) and _may_act_for(session, inner.account):
         state.refusal = CANCEL_REJECTED
-        if state.is_late(inner.not_after):
-            state.refuse(Reason.SUBMISSION_EXPIRED, None, state.books.get(inner.symbol or ""))
+        book = state.books.get(inner.symbol or "")
+        if sessions.has_rooms and command.name is not None and command.name in session.names:
+            state.refuse(Reason.DUPLICATE_CLIENT_ORDER_ID, NAME_IN_USE, book)
+        elif state.is_late(inner.not_after):
+            state.refuse(Reason.SUBMISSION_EXPIRED, None, book)
         else:
             cancel_all(state, inner)
     else:
@@ -295,7 +313,7 @@ def _new_order(state: State, session: Session, request: Request) -> Order | byte
     if order_id == NONE:
         return new_order(state, request)
     other = state.registry.orders.get(order_id)
-    state.journal.refused(ORDER_REJECTED, request, Reason.DUPLICATE_CLIENT_ORDER_ID, _NAME_IN_USE, request.book, other)
+    state.journal.refused(ORDER_REJECTED, request, Reason.DUPLICATE_CLIENT_ORDER_ID, NAME_IN_USE, request.book, other)
     return other
 
 
@@ -304,7 +322,7 @@ def _new_list(state: State, session: Session, command: NewList) -> bytes:
         order_id = _other_order(state, session, new)
         if order_id != NONE:
             other = state.registry.orders.get(order_id)
-            detail = f"order {new.place + 1} ({new.client_order_id.decode()}): {_NAME_IN_USE}"
+            detail = f"order {new.place + 1} ({new.client_order_id.decode()}): {NAME_IN_USE}"
             state.journal.refused(
                 LIST_REJECTED, state.request, Reason.DUPLICATE_CLIENT_ORDER_ID, detail, new.book, other
             )
@@ -319,7 +337,7 @@ def _change_order(
     kind = CANCEL_REJECTED if is_cancel else REPLACE_REJECTED
     known = _named_order(state, session, request)
     if command.name is not None and command.name in session.names:
-        return refuse_change(state, kind, Reason.DUPLICATE_CLIENT_ORDER_ID, known, _NAME_IN_USE)
+        return refuse_change(state, kind, Reason.DUPLICATE_CLIENT_ORDER_ID, known, NAME_IN_USE)
     if known is None:
         return refuse_change(state, kind, Reason.UNKNOWN_ORDER, None, _NO_SUCH_ORDER)
     if isinstance(known, Order):

@@ -531,14 +531,14 @@ def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow]) -> No
             reasons.update(venue.unfinished[1])
             if venue.unfinished[0]:
                 state.journal.behind[state.books[symbol].place] = state.books[symbol]
+    owners = {order_id: session.session_id for session in sessions.by_id.values() for order_id in session.live}
     ending: dict[OrderGroup, Reason] = {}
     for order_id, order in registry.orders.items():
         let_others_run()
         if isinstance(order, Order):
             reason = reasons.get(order_id) if reasons else None
             if reason is None:
-                session = sessions.owners.get(order_id)
-                registry.add_to_group(order, NONE if session is None else session.session_id)
+                registry.add_to_group(order, owners.get(order_id, NONE))
             else:
                 registry.add_to_group(order, _AS_SESSION[reason])
                 assert order.group is not None

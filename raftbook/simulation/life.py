@@ -18,7 +18,7 @@ from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.simulation.clients import SimulatedClient, hand_in
 from raftbook.simulation.faults import Nemesis, add_node
-from raftbook.simulation.fix_clients import finish, fix_clients
+from raftbook.simulation.fix_clients import CROWDED_ORDERS_KEPT, finish, fix_clients, is_crowded
 from raftbook.simulation.workload import OrderFlow
 from raftbook.simulation.world.cluster import SimulatedCluster
 from raftbook.simulation.world.node import SimulatedNode
@@ -26,6 +26,7 @@ from raftbook.simulation.world.replay import require
 from raftbook.simulation.world.settings import FAST_SYNCS_S, ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import CancelAll
+from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT
 
 DEFAULT_STEPS: Final = 150
 CONVERGENCE_S: Final = 20.0
@@ -113,6 +114,7 @@ def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
         snapshot_log_bytes=draw.choice((NEVER, NEVER, 10_000)),
         retain_log_bytes=draw.choice((NEVER, 2_000)),
         clock_drift=draw.choice((0.0, 0.0, 0.001, 0.1)),
+        closed_orders_kept=CROWDED_ORDERS_KEPT if is_crowded(seed) else CLOSED_ORDERS_KEPT,
     )
 
 

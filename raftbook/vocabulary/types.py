@@ -130,6 +130,11 @@ OVERNIGHT_LEVEL: Final = 5
 RESUME_LEVEL: Final = 5
 """From this feature level on, a halted instrument remembers its status before the halt."""
 
+SESSION_ROOM_LEVEL: Final = 5
+"""From this feature level on, unsent reports have a room of their own, idle sessions give way to new ones, and a
+session remembers the name of a mass cancel.
+"""
+
 SIGNING_LEVEL: Final = 5
 """From this feature level on, nodes enter their signing keys, and sign receipts and the list of voters."""
 

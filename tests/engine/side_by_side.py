@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from hashlib import blake2b
-from itertools import zip_longest
+from itertools import count, zip_longest
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -163,12 +163,12 @@ def assert_equal_sessions(exchange: Exchange, naive: NaiveExchange) -> None:
         outbox = session.outbox
         reports = [replace(outbox.report(number), detail=None) for number in range(outbox.first, outbox.end)]
         _assert_equal(f"reports of {record}", reports, expected.reports[expected.dropped :])
-        _assert_equal(f"names of {record}", session.names, {one.name: one.order.order_id for one in expected.names})
-        current = {one.order.order_id: one.name for one in expected.names if one.is_current}
+        _assert_equal(f"names of {record}", session.names, {one.name: one.order_id for one in expected.names})
+        current = {one.order_id: one.name for one in expected.names if one.is_current}
         _assert_equal(f"current names of {record}", session.current, current)
         numbered = dict(expected.numbered)
         if record.sends_reports:
-            numbered |= dict(enumerate(range(record.mark_report, record.report_count + 1), record.mark_number))
+            numbered |= dict(zip(range(record.mark_number, expected.limit), count(record.mark_report)))
         lowest = 1 + max((number for number, report in numbered.items() if report <= expected.dropped), default=0)
         _assert_equal(f"first resendable number of {record}", outbox.first_resendable, lowest)
         for asked in {lowest, *(number + step for number in numbered if number > lowest for step in (-1, 0, 1))}:

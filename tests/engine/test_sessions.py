@@ -14,8 +14,9 @@ from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from raftbook.vocabulary.commands import SESSION_COMMANDS, UNKNOWN_TYPE, SessionLogon, SessionRefusal, SessionRequest
 from raftbook.vocabulary.records import SessionRecord
 from raftbook.vocabulary.snapshot_rows import ExchangeRow, SessionRow
-from raftbook.vocabulary.types import MAX_INTEGER, MOST_SESSIONS, SessionType
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, MOST_SESSIONS, SessionType
 from tests.engine.script_sessions import parse_logged
+from tests.engine.side_by_side import SideBySide, assert_equal_sessions
 from tests.engine.test_lists import longest_list
 from tests.support.damage import damaged
 from tests.support.sample_sessions import ONE_OF_EACH
@@ -34,14 +35,14 @@ TRADED = (
 )
 
 
-def apply(exchange: Exchange, *commands):
+def apply(exchange: Exchange, *commands, time=1):
     commands = tuple(parse_logged(one) if isinstance(one, str) else one for one in commands)
     run = Run("n1.1", exchange.watermarks.get("n1.1", 0) + 1, commands)
-    return exchange.execute_entry(exchange.log_index + 1, Entry(1, (run,)))
+    return exchange.execute_entry(exchange.log_index + 1, Entry(time, (run,)))
 
 
 def exchange_after(*commands, **limits) -> Exchange:
-    exchange = Exchange(feature_level=4, **limits)
+    exchange = Exchange(**{"feature_level": 4, **limits})
     apply(exchange, *commands)
     return exchange
 
@@ -109,10 +110,10 @@ def test_each_new_session_takes_room_from_the_others_until_there_are_too_many():
     assert (outbox.first, outbox.report(20), outbox.report(21).note) == (21, None, "note 20")
     logons = [SessionLogon(f"a{number}", None, SessionType.TRADING, 0, "n1.1", 0) for number in range(MOST_SESSIONS)]
     apply(exchange, *logons[:19])
-    assert len(outbox.reports) == 50
+    assert outbox.count == 50
     *_, last, beyond = apply(exchange, *logons[19:])
     assert (last.accepted, beyond.accepted, beyond.events[0].reason) == (True, False, Reason.TOO_MANY_SESSIONS)
-    assert len(outbox.reports) == 1
+    assert outbox.count == 1
     assert apply(exchange, "logon alice seen=1")[0].accepted
 
 
@@ -136,7 +137,121 @@ def test_names_and_marks_take_no_more_room_than_the_reports():
             for one in apply(exchange, f"1.1 in={number} name=n{number}: alice replace a quantity=5", *marks)
         )
     session = exchange.sessions.get(1)
-    assert (len(session.outbox.reports), len(session.outbox.spans), len(session.names)) == (10, 9, 12)
+    assert (session.outbox.count, len(session.outbox.spans), len(session.names)) == (10, 9, 12)
+
+
+class Crowd:
+    """Connected sessions at level 5, in the engine and its oracle. The rooms hold 200, 100 and 100 reports."""
+
+    def __init__(self, count: int) -> None:
+        self.both, self.time = SideBySide(1), 1_800_000_000 * 10**9
+        self.apply("level 5", *(f"logon a{number} seen=0" for number in range(1, count + 1)))
+
+    def apply(self, *lines: str) -> None:
+        self.both.apply(self.time, [parse_logged(line) for line in lines])
+        assert_equal_sessions(self.both.exchange, self.both.naive)
+
+    def report(self, session_id: int, count: int, *, sends: bool = False) -> None:
+        first = self.outbox(session_id).end
+        lines = []
+        for number in range(first, first + count):
+            lines.append(f"{session_id}.1 in=2 refusal x")
+            lines += [f"{session_id}.1 in=2 mark reports out={number + at}" for at in (0, 1) if sends]
+        self.apply(*lines)
+
+    def outbox(self, session_id: int):
+        return self.both.exchange.sessions.get(session_id).outbox
+
+    def counts(self) -> list[int]:
+        self.both.restore()
+        return [session.outbox.count for session in self.both.exchange.sessions.by_id.values()]
+
+
+def test_unsent_and_waiting_reports_have_a_room_each_and_the_session_with_the_most_loses():
+    crowd = Crowd(4)
+    crowd.apply(INSTRUMENT, "3.1 in=2: a3 buy 1000 A @ 1 id=a", "4.1 in=2: a4 sell 1000 A @ 2 id=a")
+    crowd.apply("3.1 logoff", "4.1 logoff", *(f"x sell 1 A @ 1 id=s{number}" for number in range(79)))
+    crowd.apply(*(f"x buy 1 A @ 2 id=b{number}" for number in range(19)))
+    crowd.report(1, 150)
+    crowd.report(2, 50)
+    assert crowd.counts() == [150, 50, 80, 20]
+    crowd.report(2, 1)
+    crowd.apply("x buy 1 A @ 2 id=last")
+    assert [crowd.outbox(one).has_lost_waiting for one in (1, 2, 3, 4)] == [True, False, True, False]
+    crowd.report(2, 110)
+    assert crowd.counts() == [10, 161, 10, 21]
+
+
+def test_old_sent_reports_give_way_to_new_ones_unless_their_client_was_cut_off():
+    crowd = Crowd(25)
+    for session_id in range(1, 26):
+        crowd.report(session_id, 4, sends=True)
+    crowd.apply("1.1 logoff")
+    crowd.time += 600 * 10**9
+    crowd.report(25, 20, sends=True)
+    assert crowd.counts() == [4, 1, 1, *[4] * 21, 11], "the last one was not sent yet when it came"
+
+
+def test_a_mark_gives_numbers_to_a_limited_count_of_reports_from_level_5_on():
+    notes = ["1.1 in=2 refusal x"] * 5
+    exchange = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=1", *notes, closed_orders_kept=2)
+    apply(exchange, "level 5")
+    exchange = Exchange.from_snapshot(exchange.to_snapshot())
+    assert exchange.sessions.get(1).outbox.limit == 6, "the node may have sent them all"
+    apply(exchange, "1.1 in=2 mark reports out=2")
+    exchange = Exchange.from_snapshot(exchange.to_snapshot())
+    apply(exchange, "1.1 logoff")
+    outbox = exchange.sessions.get(1).outbox
+    assert (outbox.mark_number, outbox.waiting_count) == (4, 2)
+
+
+def test_a_flood_of_logons_replaces_its_own_sessions():
+    exchange = exchange_after("logon alice seen=0", "1.1 logoff", feature_level=5)
+    for number in range(2, MOST_SESSIONS + 50):
+        assert apply(exchange, f"logon a{number} seen=0", f"{number}.1 logoff")[0].accepted
+    assert [*exchange.sessions.by_id] == [*range(1, MOST_SESSIONS), MOST_SESSIONS + 49]
+    exchange.check()
+
+
+def test_only_a_session_with_nothing_to_lose_gives_way():
+    crowd = Crowd(0)
+    crowd.apply(INSTRUMENT, *(f"logon alice@{number} seen=0" for number in range(1, 21)), "logon bob seen=0")
+    crowd.apply("1.1 in=2 refusal waits", "2.1 in=2: alice buy 1 A @ 1 id=a")
+    crowd.apply("2.1 in=2 mark reports out=1")
+    crowd.report(4, 1, sends=True)
+    crowd.apply(*(f"{number}.1 logoff" for number in (1, 2, 3, 4, 21)))
+
+    def gone_for(logon: str) -> set[int]:
+        before = {*crowd.both.exchange.sessions.by_id}
+        crowd.apply(logon)
+        return before - {*crowd.both.exchange.sessions.by_id}
+
+    assert gone_for("logon alice@a seen=0 drop_copy") == set()
+    assert (gone_for("logon alice@a seen=0"), gone_for("logon alice@b seen=0")) == ({3}, set())
+    crowd.time += 600 * 10**9
+    assert (gone_for("logon alice@b seen=0"), gone_for("logon alice@c seen=0")) == ({4}, set())
+
+
+def test_an_entry_forgets_sessions_until_many_reports_are_gone():
+    crowd = Crowd(3)
+    for session_id in (1, 2, 3):
+        crowd.report(session_id, 6)
+        crowd.apply(f"{session_id}.1 logoff")
+    crowd.time += 7 * DAY_NS
+    for left in ([6], []):
+        crowd.apply()
+        assert crowd.counts() == left
+
+
+def test_a_session_remembers_the_name_of_a_mass_cancel_with_its_report():
+    crowd = Crowd(1)
+    crowd.apply(INSTRUMENT, "1.1 in=2 name=q: a1 cancel_all", "a1 buy 1 A @ 1 id=a", "1.1 in=3 name=q: a1 cancel_all")
+    crowd.both.restore()
+    crowd.apply("1.1 in=4: a1 buy 1 A @ 1 id=q", *(f"1.1 in=4 mark reports out={number}" for number in range(1, 5)))
+    assert [crowd.outbox(1).report(number).reason for number in (2, 3)] == [Reason.DUPLICATE_CLIENT_ORDER_ID] * 2
+    crowd.report(1, 10, sends=True)
+    crowd.apply("1.1 in=5 name=q: a1 cancel_all")
+    assert crowd.both.exchange.orders() == []
 
 
 # What others read.

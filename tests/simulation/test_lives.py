@@ -15,7 +15,7 @@ import pytest
 
 from raftbook.simulation.accidents import live_with_accidents
 from raftbook.simulation.clients import FIRST_SEED_WITH_LISTS
-from raftbook.simulation.fix_clients import FIRST_SEED_WITH_FIX
+from raftbook.simulation.fix_clients import FIRST_CROWDED_SEED, FIRST_SEED_WITH_FIX, IDLE_SESSIONS
 from raftbook.simulation.life import CONVERGENCE_S, live
 from tests.support.effort import tries
 
@@ -42,6 +42,12 @@ def test_it_holds_for_fix_sessions_schedules_and_contracts_too():
     events = sum((outcome.events for outcome in outcomes), Counter())
     for name in ("session_changed", "order_canceled: disconnected", "step: phase", "position_settled"):
         assert events[name] > 0, f"{name}: {events}"
+
+
+def test_fix_clients_lose_no_report_among_idle_sessions_sweeps_and_late_reads():
+    outcomes = [live(FIRST_CROWDED_SEED + 2 * number, steps=STEPS) for number in range(1, 1 + tries(2))]
+    events = sum((outcome.events for outcome in outcomes), Counter())
+    assert min(events["session_changed"], events["trade"]) > IDLE_SESSIONS, events
 
 
 def test_a_leader_with_little_room_takes_a_flood_in_rounds():

@@ -88,6 +88,12 @@ class Venue:
         assert await client.ask(f"35=A|98=0|108=3600{more}") == ["35=A|98=0|108=3600"]
         return client
 
+    def shrink(self, kept: int) -> None:
+        """The limits on reports become multiples of this number, and not of 10,000."""
+        exchange = self.node.state.exchange
+        exchange.registry.closed.kept = kept
+        exchange.sessions.measure_room(exchange)
+
     def order(self, side: Side, price: int, quantity: int, **more) -> None:
         terms = (side, OrderType.LIMIT, TimeInForce.GTC, Number(price, 0), Number(quantity, 0))
         self.node.execute(NewOrder("ACME", side.label, f"o{self.node.taken}", *terms, **more))

@@ -10,6 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from raftbook.desk.reads import Reads
 from raftbook.doors.fix.protocol.logon import Purpose
+from raftbook.engine.sessions.table import Sessions
 
 
 @dataclass
@@ -32,6 +33,16 @@ def fix_metrics(figures: FixFigures, reads: Reads) -> Iterator[Metric]:
     yield connections
     words = "FIX Logons that this node has refused. Its log has the reasons."
     yield CounterMetricFamily("raftbook_fix_refused_logons", words, value=figures.refused_logons)
-    waiting = max((session.outbox.waiting_count for session in sessions.by_id.values()), default=0)
-    words = "The most reports that wait for the Logon of one session, as a share of what it can keep."
-    yield GaugeMetricFamily("raftbook_fix_waiting_reports_ratio", words, value=waiting / max(1, sessions.most_reports))
+    words = "How full the room is for FIX reports that are not sent yet. It is 1 while a session has lost some."
+    yield GaugeMetricFamily("raftbook_fix_waiting_reports_ratio", words, value=_fullness(sessions))
+
+
+def _fullness(sessions: Sessions) -> float:
+    found = sessions.by_id.values()
+    if any(session.outbox.has_lost_waiting for session in found):
+        return 1.0
+    if not sessions.has_rooms:
+        return max((session.outbox.waiting_count / sessions.share for session in found), default=0.0)
+    unsent = sum(session.outbox.owed_count for session in found if session.connected_at is not None)
+    waiting = sum(session.outbox.owed_count for session in found if session.connected_at is None)
+    return max(unsent / sessions.room.most_unsent, waiting / sessions.room.most_waiting)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import inf
 
 from raftbook.desk.caller import Caller
 from raftbook.desk.desk import Client
@@ -66,6 +67,8 @@ class Trading:
 
     def flush(self) -> None:
         self._logged.flush()
+        if self._logged.due_at_s == -inf:
+            self._connection.wake()
 
     def hear_of_entries(self) -> None:
         if self._connection.session.is_closed:

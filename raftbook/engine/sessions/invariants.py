@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raftbook.engine.sessions.session import NO_ORDER
 from raftbook.engine.sessions.table import forget_time
 from raftbook.engine.state.order import Order
 from raftbook.vocabulary.event_bytes import decode_report
@@ -32,10 +33,17 @@ def check_sessions(state: State, sessions: Sessions) -> None:
         found = sessions.find(session.account, session.suffix, session.session_type)
         _require(found is session, "no two sessions have the same name")
         _check_connection(state, session)
-        _check_reports(state, session, sessions.most_reports)
+        _check_reports(state, session)
+        _require(sessions.has_rooms or session.outbox.count <= sessions.share, "a session keeps its share of reports")
         _check_marks(session)
+        is_limited = sessions.has_rooms and session.outbox.sends_reports
+        most = sessions.room.most_numbered if is_limited else None
+        _require(session.outbox.most_numbered in (None, most), "only a mark for reports has a limit, from level 5 on")
         _check_names(state, sessions, session)
-    _require(sum(one.open_orders for one in everyone) == len(sessions.owners), "only live orders have a session")
+    owned = [order_id for session in everyone for order_id in session.live]
+    _require(len(owned) == len(dict.fromkeys(owned)), "a live order has one session, which is of its account")
+    _require(sessions.report_count == sum(one.outbox.count for one in everyone), "the reports are counted")
+    _require(sessions.report_count <= max(sessions.room.most_in_all, MOST_SESSIONS), "the reports are limited")
     times = [forget_time(session) for session in everyone]
     earliest = min([time for time in times if time is not None], default=None)
     _require(sessions.forget_at == earliest, "the next session is forgotten in time")
@@ -56,11 +64,11 @@ def _check_connection(state: State, session: Session) -> None:
     _require((session.idle_since or 0) <= state.journal.time, "a session is idle since a time in the past")
 
 
-def _check_reports(state: State, session: Session, most_reports: int) -> None:
+def _check_reports(state: State, session: Session) -> None:
     outbox = session.outbox
-    _require(outbox.first >= 1 and len(outbox.reports) <= most_reports, "an outbox has the latest reports")
+    _require(outbox.first >= 1, "an outbox has the latest reports")
     previous = (0, 0)
-    for raw in outbox.reports:
+    for raw in outbox.all_reports():
         let_others_run()
         try:
             report = decode_report(raw)
@@ -98,7 +106,7 @@ def _check_names(state: State, sessions: Sessions, session: Session) -> None:
         _require(session.names.get(name) == order_id, "an order is found by its current name")
         order = state.registry.orders.get(order_id)
         if isinstance(order, Order):
-            is_own = sessions.owners.get(order_id) is session and order.account.name == session.account
+            is_own = session.live.get(order_id) is order and order.account.name == session.account
             _require(is_own, "a live order has one session, which is of its account")
             first_name = order.client_order_id.decode()
             expected[first_name] = expected[name] = order_id
@@ -110,7 +118,8 @@ def _check_names(state: State, sessions: Sessions, session: Session) -> None:
         let_others_run()
         _require(earliest <= report < session.outbox.end, "a name is retired with a report that is kept")
         earliest = report
-        expected[name] = session.names.get(name, 0)
-        _require(0 < expected[name] <= state.registry.last_order_id, "a name belongs to an order")
+        expected[name] = session.names.get(name, -1)
+        is_of_mass_cancel = sessions.has_rooms and expected[name] == NO_ORDER
+        _require(is_of_mass_cancel or 0 < expected[name] <= state.registry.last_order_id, "a name belongs to an order")
     is_complete = expected == session.names and name_count + len(session.retired) == len(expected)
     _require(is_complete, "a name is that of one live order, or is retired once")

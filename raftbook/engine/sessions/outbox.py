@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections import deque
 from typing import TYPE_CHECKING, final
 
-from raftbook.vocabulary.event_bytes import decode_report
+from raftbook.vocabulary.event_bytes import after_fields, decode_report, integer_at
 from raftbook.vocabulary.types import MOST_OWN_MESSAGES
 
 if TYPE_CHECKING:
@@ -20,21 +20,37 @@ if TYPE_CHECKING:
 
 @final
 class Outbox:
-    """`reports` has those from `first` to before `end`, as bytes.
+    """It keeps the reports from `first` to before `end`, as bytes. `end` is the number of the next new one.
 
     The last mark says that from the outgoing number `mark_number` on come reports (`sends_reports`), or own messages.
     `mark_report` is the next report after it. Without a connection, these two are what the next connection begins with.
+    A mark for reports gives numbers to at most `most_numbered` of them, or to all if that is None.
 
     `spans` has what earlier marks said about the reports that are kept: the outgoing number of a report, its number
     here, and how many had consecutive numbers from there. `lost_below` is the number after the last span that was
     dropped.
     """
 
-    __slots__ = ("first", "lost_below", "mark_number", "mark_report", "reports", "sends_reports", "spans")
+    __slots__ = (
+        "_dropped",
+        "_reports",
+        "end",
+        "first",
+        "lost_below",
+        "mark_number",
+        "mark_report",
+        "most_numbered",
+        "sends_reports",
+        "spans",
+    )
 
     def __init__(self) -> None:
-        self.reports: deque[bytes] = deque()
+        self._reports: list[bytes] = []
+        """Not a deque, which is slow to read in its middle. The first `_dropped` places are empty."""
+        self._dropped = 0
         self.first = 1
+        self.end = 1
+        self.most_numbered: int | None = None
         self.mark_number = 1
         self.mark_report = 1
         self.sends_reports = False
@@ -44,19 +60,28 @@ class Outbox:
     # What a door reads.
 
     @property
-    def end(self) -> int:
-        """The number that the next new report gets."""
-        return self.first + len(self.reports)
+    def count(self) -> int:
+        return self.end - self.first
+
+    def all_reports(self) -> list[bytes]:
+        """A copy of those that are kept, the oldest first."""
+        return self._reports[self._dropped :]
 
     @property
     def limit(self) -> int:
         """The last mark allows the outgoing numbers below this one."""
-        return self.mark_number + (self.end - self.mark_report if self.sends_reports else MOST_OWN_MESSAGES)
+        if not self.sends_reports:
+            return self.mark_number + MOST_OWN_MESSAGES
+        count, most = self.end - self.mark_report, self.most_numbered
+        return self.mark_number + (count if most is None else min(count, most))
+
+    def raw(self, report_number: int) -> bytes:
+        """The bytes of a report that is kept."""
+        return self._reports[self._dropped + report_number - self.first]
 
     def report(self, report_number: int) -> SessionReport | None:
         """None if it is no longer kept, or does not exist yet."""
-        at = report_number - self.first
-        return decode_report(self.reports[at]) if 0 <= at < len(self.reports) else None
+        return decode_report(self.raw(report_number)) if self.first <= report_number < self.end else None
 
     def numbered_from(self, number: int) -> tuple[int, int] | None:
         """The first report whose outgoing number is `number` or higher, as (outgoing number, report number).
@@ -86,14 +111,14 @@ class Outbox:
             number, report = self.mark_number, self.mark_report
         else:
             return self.lost_below
-        return number + self.first - report if report < self.first else self.lost_below
+        return min(number + self.first - report, self.limit) if report < self.first else self.lost_below
 
     # What an operator reads.
 
     @property
     def waiting_count(self) -> int:
         """How many of the kept reports have no outgoing number yet."""
-        return 0 if self.sends_reports else self.end - max(self.mark_report, self.first)
+        return self.end - max(self._first_waiting, self.first)
 
     @property
     def resendable_count(self) -> int:
@@ -104,7 +129,24 @@ class Outbox:
     @property
     def has_lost_waiting(self) -> bool:
         """Whether a report was dropped before it had a number."""
-        return not self.sends_reports and self.mark_report < self.first
+        return self._first_waiting < self.first
+
+    @property
+    def _first_waiting(self) -> int:
+        return self.mark_report + (self.limit - self.mark_number if self.sends_reports else 0)
+
+    # What decides about its room.
+
+    @property
+    def owed_count(self) -> int:
+        """How many reports come after the last mark. It is 0 if one of them is lost."""
+        return self.end - self.mark_report if self.mark_report >= self.first else 0
+
+    def oldest_time(self) -> int:
+        """The log time of the oldest report. It stands after the kind and the log index."""
+        raw = self.raw(self.first)
+        time: int = integer_at(raw, after_fields(raw, 1, 2))
+        return time
 
     # What changes it.
 
@@ -112,7 +154,11 @@ class Outbox:
         """Whether a node can have come to this number since the last mark."""
         return self.mark_number <= next_outgoing <= self.limit
 
-    def mark(self, next_outgoing: int, sends_reports: bool) -> None:
+    def add(self, report: bytes) -> None:
+        self._reports.append(report)
+        self.end += 1
+
+    def mark(self, next_outgoing: int, sends_reports: bool, most_numbered: int | None = None) -> None:
         """The last mark ends before this number, which it `allows`."""
         count = next_outgoing - self.mark_number
         if self.sends_reports and count > 0:
@@ -121,6 +167,7 @@ class Outbox:
             self._drop_spans()
         self.mark_number = next_outgoing
         self.sends_reports = sends_reports
+        self.most_numbered = most_numbered if sends_reports else None
 
     def reset(self) -> None:
         """Begin at 1 again. The reports without a number follow, unless one of them is lost. Call `mark` before."""
@@ -130,7 +177,12 @@ class Outbox:
             self.mark_report = self.end
 
     def drop_oldest(self) -> None:
-        self.reports.popleft()
+        """Amortized O(1)."""
+        self._reports[self._dropped] = b""
+        self._dropped += 1
+        if 2 * self._dropped > len(self._reports):
+            self._reports = self._reports[self._dropped :]
+            self._dropped = 0
         self.first += 1
         self._drop_spans()
 

@@ -22,8 +22,8 @@ def rows_of_sessions(sessions: Sessions) -> list[PlainValue]:
 
 def _row_of(session: Session) -> list[PlainValue]:
     outbox = session.outbox
-    reports: list[PlainValue] = [*outbox.reports]
-    return [
+    reports: list[PlainValue] = [*outbox.all_reports()]
+    row: list[PlainValue] = [
         plain(session.record()),
         reports,
         plain([*outbox.spans]),
@@ -31,24 +31,25 @@ def _row_of(session: Session) -> list[PlainValue]:
         plain(sorted(session.current.items())),
         [[report, name, session.names[name]] for report, name in session.retired],
     ]
+    return row if outbox.most_numbered is None else [*row, outbox.most_numbered]
 
 
 def restore_sessions(state: State, sessions: Sessions, last_id: int, rows: list[object]) -> None:
     """Call this after the orders are restored. Raises ValueError for what no snapshot has."""
-    restored = [_session_of(state, sessions, read_row(SessionRow, fields)) for fields in rows]
-    report_count = sum(len(session.outbox.reports) for session in restored)
+    restored = [_session_of(state, read_row(SessionRow, fields)) for fields in rows]
+    report_count = sum(session.outbox.count for session in restored)
     for session in restored:
         if session.session_id <= sessions.last_id:
             raise ValueError("snapshot: sessions must be sorted by id, each once")
         sessions.last_id = session.session_id
         sessions.add(state, session)
-    if report_count != sum(len(session.outbox.reports) for session in restored):
+    if report_count != sessions.report_count:
         raise ValueError("snapshot: a session has more reports than it may keep")
     sessions.last_id = last_id
     sessions.find_forget_time()
 
 
-def _session_of(state: State, sessions: Sessions, row: SessionRow) -> Session:
+def _session_of(state: State, row: SessionRow) -> Session:
     record = row.record
     session = Session(record.session_id, record.account, record.suffix, record.session_type)
     session.connection = record.connection
@@ -57,11 +58,13 @@ def _session_of(state: State, sessions: Sessions, row: SessionRow) -> Session:
     session.cancel_on_disconnect = record.cancel_on_disconnect
     session.ended_orderly = record.ended_orderly
     session.next_incoming = record.next_incoming
-    session.open_orders = record.open_orders
     session.idle_since = record.idle_since
     outbox = session.outbox
-    outbox.reports.extend(row.reports)
     outbox.first = record.report_count + 1 - len(row.reports)
+    outbox.end = outbox.first
+    for raw in row.reports:
+        outbox.add(raw)
+    outbox.most_numbered = row.most_numbered if isinstance(row.most_numbered, int) else None
     outbox.mark_number = record.mark_number
     outbox.mark_report = record.mark_report
     outbox.sends_reports = record.sends_reports
@@ -76,8 +79,10 @@ def _session_of(state: State, sessions: Sessions, row: SessionRow) -> Session:
         session.give_name(order_id, name)
         order = state.registry.orders.get(order_id)
         if isinstance(order, Order):
-            sessions.owners[order_id] = session
+            session.live[order_id] = order
             session.names[order.client_order_id.decode()] = order_id
+    if session.open_orders != record.open_orders:
+        raise ValueError("snapshot: broken invariant: a session counts its live orders")
     for report, name, order_id in row.retired:
         let_others_run()
         session.retired.append((report, name))

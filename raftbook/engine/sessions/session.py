@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.vocabulary.records import SessionRecord
 from raftbook.vocabulary.types import SessionAction, SessionType
+
+if TYPE_CHECKING:
+    from raftbook.engine.state.order import Order
+
+NO_ORDER: Final = 0
+"""The order id in `names` for the name of a mass cancel."""
 
 
 class Risks(NamedTuple):
@@ -25,6 +31,7 @@ class Session:
 
     `names` has the order id of each name that the session remembers, and `current` the current name of each of these
     orders. A name that no live order answers to is `retired`: it is forgotten with the report whose number it has.
+    `live` has the live orders that the session has entered, by rising id.
     """
 
     __slots__ = (
@@ -36,9 +43,9 @@ class Session:
         "ended_orderly",
         "idle_since",
         "is_drop_copy",
+        "live",
         "names",
         "next_incoming",
-        "open_orders",
         "outbox",
         "retired",
         "session_id",
@@ -59,7 +66,7 @@ class Session:
         self.cancel_on_disconnect = False
         self.ended_orderly = True
         self.next_incoming = 1
-        self.open_orders = 0
+        self.live: dict[int, Order] = {}
         self.idle_since: int | None = None
         self.outbox = Outbox()
         self.names: dict[str, int] = {}
@@ -67,6 +74,10 @@ class Session:
         self.retired: deque[tuple[int, str]] = deque()
 
     # What a door reads.
+
+    @property
+    def open_orders(self) -> int:
+        return len(self.live)
 
     def is_held_by(self, origin: str, ticket: int) -> bool:
         """Whether this socket of this node has the connection."""
@@ -121,7 +132,7 @@ class Session:
     def keep_at_most(self, most_reports: int) -> None:
         """Drop the oldest reports, and the names that are retired with them. O(1) for each."""
         outbox, retired = self.outbox, self.retired
-        while len(outbox.reports) > most_reports:
+        while outbox.count > most_reports:
             outbox.drop_oldest()
         while retired and retired[0][0] < outbox.first:
             name = retired.popleft()[1]

@@ -11,14 +11,17 @@ from typing import TYPE_CHECKING, Final, final
 from librt.strings import BytesWriter
 
 from raftbook.engine.sessions.request import RequestOfSession
-from raftbook.engine.sessions.session import Session
+from raftbook.engine.sessions.room import READ_AFTER_NS, Room
+from raftbook.engine.sessions.session import NO_ORDER, Session
 from raftbook.engine.state.event_writer import Observer, write_fee_of, write_order
 from raftbook.vocabulary.codes import FILLED, MASS_CANCELED, NONE, ORDER_ACCEPTED, SESSION_CHANGED, TRADE
 from raftbook.vocabulary.event_bytes import FALSE, NIL, SHORT_ARRAY, TRUE, encode_plain, write_integer, write_text_bytes
 from raftbook.vocabulary.types import (
+    CLOSED_ORDERS_KEPT,
     MAX_INTEGER,
     MOST_SESSIONS,
     MOST_SESSIONS_OF_ACCOUNT,
+    SESSION_ROOM_LEVEL,
     SESSIONS_KEPT_NS,
     Reason,
     SessionType,
@@ -31,11 +34,6 @@ if TYPE_CHECKING:
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.records import SessionRecord
-
-REPORTS_OF_ONE: Final = 10
-"""A session keeps at most CLOSED_ORDERS_KEPT times as many reports."""
-REPORTS_OF_ALL: Final = 100
-"""The same for all sessions together. Each has an equal share."""
 
 _FIRST_FIELDS: Final = 5
 """Those of a SessionReport up to its order."""
@@ -57,6 +55,12 @@ def _has_room(sessions: list[Session], most: int, session_type: SessionType) -> 
     return len(sessions) < most
 
 
+def _has_nothing_to_lose(session: Session, time: int) -> bool:
+    """Whether it is idle, and its client has had all reports and the time to ask for them again."""
+    since, outbox = session.idle_since, session.outbox
+    return since is not None and outbox.owed_count == 0 and (outbox.end == 1 or since + READ_AFTER_NS <= time)
+
+
 def _write_optional(out: BytesWriter, text: str | None) -> None:
     if text is None:
         out.append(NIL)
@@ -68,7 +72,7 @@ def _write_optional(out: BytesWriter, text: str | None) -> None:
 class Sessions(Observer):
     """`by_id` has all sessions, by rising id. Ids are never used again.
 
-    `owners` has the session of each live order that one has entered. `forget_at` is the earliest `forget_time`.
+    `forget_at` is the earliest `forget_time`. `report_count` counts the reports that all sessions keep.
     """
 
     __slots__ = (
@@ -77,21 +81,26 @@ class Sessions(Observer):
         "by_account",
         "by_id",
         "forget_at",
+        "has_rooms",
         "last_id",
-        "most_reports",
-        "owners",
+        "report_count",
         "request",
+        "room",
+        "share",
         "to_rename",
     )
 
     def __init__(self) -> None:
         self.by_id: dict[int, Session] = {}
         self.by_account: dict[str, list[Session]] = {}
-        self.owners: dict[int, Session] = {}
         self.last_id = 0
         self.forget_at: int | None = None
-        self.most_reports = 0
-        """How many each session keeps."""
+        self.report_count = 0
+        self.room = Room(CLOSED_ORDERS_KEPT)
+        self.has_rooms = False
+        """Whether `room` says which reports are dropped. At feature level 4, each session keeps its `share`."""
+        self.share = 0
+        """An equal share of the spare reports."""
         # The request at work.
         self.request = RequestOfSession()
         self.asker: Session | None = None
@@ -115,9 +124,31 @@ class Sessions(Observer):
         return None
 
     def has_room_for(self, account: str, session_type: SessionType) -> bool:
-        """Whether a logon may create one more such session. O(sessions)."""
+        """Whether one more such session is within the limits. O(sessions)."""
         account_has_room = _has_room(self.by_account.get(account, []), MOST_SESSIONS_OF_ACCOUNT, session_type)
         return account_has_room and _has_room([*self.by_id.values()], MOST_SESSIONS, session_type)
+
+    def may_create(self, account: str, session_type: SessionType, time: int) -> bool:
+        """Whether a logon may create one more such session. O(sessions)."""
+        return self.has_room_for(account, session_type) or self.giving_way_to(account, session_type, time) is not None
+
+    def giving_way_to(self, account: str, session_type: SessionType, time: int) -> Session | None:
+        """The idle session that is forgotten to make room for a new one, if one may be. O(sessions).
+
+        Those that never had a report go first, and the newest of them. So a flood of logons replaces its own sessions.
+        """
+        if not self.has_rooms:
+            return None
+        of_account = self.by_account.get(account, [])
+        account_has_room = _has_room(of_account, MOST_SESSIONS_OF_ACCOUNT, session_type)
+        found: Session | None = None
+        for session in [*self.by_id.values()] if account_has_room else of_account:
+            may_go = _has_nothing_to_lose(session, time) and (
+                session.is_drop_copy or session_type is SessionType.TRADING
+            )
+            if may_go and (found is None or found.outbox.end > 1 or session.outbox.end == 1):
+                found = session
+        return found
 
     def records(self) -> list[SessionRecord]:
         """All sessions, by id. O(sessions)."""
@@ -132,20 +163,23 @@ class Sessions(Observer):
 
     def order_id_of(self, asker: Session, name: str) -> int | None:
         """The order that has or had this name in the session, or else in another one of its account."""
-        if name in asker.names:
-            return asker.names[name]
-        for session in self.by_account[asker.account]:
-            if name in session.names:
+        for session in [asker, *self.by_account[asker.account]]:
+            if session.names.get(name, NO_ORDER) != NO_ORDER:
                 return session.names[name]
         return None
 
     # Sessions come and go.
 
     def add(self, state: State, session: Session) -> None:
-        """O(sessions), and O(1) for each report that the others lose."""
+        """O(1). At feature level 4, O(sessions) and O(1) for each report that the others lose."""
         self.by_id[session.session_id] = session
         self.by_account.setdefault(session.account, []).append(session)
-        self._share_room(state)
+        self.report_count += session.outbox.count
+        self.measure_room(state)
+        if not self.has_rooms:
+            for other in self.by_id.values():
+                if other.outbox.count > self.share:
+                    self._keep_at_most(other, self.share)
 
     def create(self, state: State, account: str, suffix: str | None, session_type: SessionType) -> Session:
         self.last_id += 1
@@ -154,30 +188,31 @@ class Sessions(Observer):
         return session
 
     def remove(self, state: State, session: Session) -> None:
-        """Its live orders belong to no session afterwards. O(sessions, its orders)."""
+        """Its live orders belong to no session afterwards. Call `find_forget_time` then."""
         del self.by_id[session.session_id]
         self.by_account[session.account].remove(session)
         if not self.by_account[session.account]:
             del self.by_account[session.account]
-        for order_id in session.current:
-            self.owners.pop(order_id, None)
-        self._share_room(state)
-        self.find_forget_time()
+        self.report_count -= session.outbox.count
+        self.measure_room(state)
 
-    def _share_room(self, state: State) -> None:
-        kept = state.registry.closed.kept
+    def measure_room(self, state: State) -> None:
+        """Call this when the feature level or the number of sessions has changed."""
         state.journal.observer = self if self.by_id else None
-        self.most_reports = max(1, min(REPORTS_OF_ONE * kept, REPORTS_OF_ALL * kept // max(1, len(self.by_id))))
-        for session in self.by_id.values():
-            if len(session.outbox.reports) > self.most_reports:
-                session.keep_at_most(self.most_reports)
+        self.room = Room(state.registry.closed.kept)
+        self.has_rooms = state.feature_level >= SESSION_ROOM_LEVEL
+        self.share = max(1, min(self.room.spare_of_one, self.room.most_spare // max(1, len(self.by_id))))
 
     def note_idleness(self, journal: Journal, session: Session) -> None:
-        """Call this when it gets or loses a connection, or loses an order. O(sessions) if that changes anything."""
-        is_idle = session.connected_at is None and session.open_orders == 0
-        if is_idle == (session.idle_since is None):
+        """Call this when it gets or loses a connection, or loses an order. O(1), but O(sessions) for a logon."""
+        is_idle = session.connected_at is None and len(session.live) == 0
+        if is_idle and session.idle_since is None:
             time: int = journal.time
-            session.idle_since = time if is_idle else None
+            session.idle_since = time
+            if self.forget_at is None:  # Otherwise it is no later than this one, since log time never goes back.
+                self.forget_at = forget_time(session)
+        elif not is_idle and session.idle_since is not None:
+            session.idle_since = None
             self.find_forget_time()
 
     def find_forget_time(self) -> None:
@@ -193,8 +228,7 @@ class Sessions(Observer):
         order_id: int = order.order_id
         former_name: str | None = None
         if asker is not None and kind == ORDER_ACCEPTED:
-            self.owners[order_id] = asker
-            asker.open_orders += 1
+            asker.live[order_id] = order
             asker.give_name(order_id, order.client_order_id.decode())
         elif asker is not None and name is not None and order_id == self.to_rename:
             self.to_rename = NONE
@@ -206,7 +240,7 @@ class Sessions(Observer):
         if receivers is not None:
             _write_optional(self._out, former_name)
             _write_optional(self._out, reason)
-            self._deliver_to_all(receivers)
+            self._deliver_to_all(journal, receivers)
 
     def traded(self, journal: Journal, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool) -> None:
         # Matching closes a filled order a little later, and without an event.
@@ -226,7 +260,7 @@ class Sessions(Observer):
             out.append(TRUE if is_maker else FALSE)
             out.append(TRUE if auction else FALSE)
             write_fee_of(out, order, is_maker)
-            self._deliver_to_all(receivers)
+            self._deliver_to_all(journal, receivers)
 
     def _begin_about(self, journal: Journal, kind: int, order: Order, field_count: int) -> list[Session] | None:
         """Writes a report up to the order's name, for its session and the account's drop copies. None without any."""
@@ -234,11 +268,14 @@ class Sessions(Observer):
         if of_account is None:
             return None
         order_id: int = order.order_id
-        owner = self.owners.get(order_id)
+        owner: Session | None = None
         receivers = []
         for session in of_account:
-            if session is owner or session.is_drop_copy:
-                receivers.append(session)  # noqa: PERF401 (interpreted, a comprehension takes twice as long)
+            if session.is_drop_copy:
+                receivers.append(session)
+            elif owner is None and order_id in session.live:
+                owner = session
+                receivers.append(session)
         if not receivers:
             return None
         out = self._begin(journal, kind, order, field_count, 0)
@@ -248,8 +285,7 @@ class Sessions(Observer):
         name = owner.current[order_id]
         write_text_bytes(out, name.encode())
         if not order.is_live:
-            del self.owners[order_id]
-            owner.open_orders -= 1
+            del owner.live[order_id]
             first_name = order.client_order_id.decode()
             if name != first_name:
                 owner.retire(first_name)
@@ -261,25 +297,28 @@ class Sessions(Observer):
         if self.asker is not None:
             name = self.name_of(order.account.name, order.order_id) or order.client_order_id.decode()
             fields: list[object] = [name, None, None, None, None, None, True]
-            self._deliver(self.asker, self._write(journal, ORDER_ACCEPTED, order, fields))
+            self._deliver(journal, self.asker, self._write(journal, ORDER_ACCEPTED, order, fields))
 
     def refused(
         self, journal: Journal, kind: int, reason: Reason, detail: str | None, order: Order | bytes | None, again: bool
     ) -> None:
         if self.asker is not None:
             fields: list[object] = [self.request.name, None, reason, None, self.request.command, detail, again]
-            self._deliver(self.asker, self._write(journal, kind, order, fields))
+            self._deliver(journal, self.asker, self._write(journal, kind, order, fields))
 
     def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
         if self.asker is not None:
+            if self.has_rooms and self.request.name is not None:
+                self.asker.names[self.request.name] = NO_ORDER
+                self.asker.retire(self.request.name)
             count = min(canceled_count + (self.request.terms.canceled_before or 0), MAX_INTEGER)
             fields: list[object] = [self.request.name, None, None, None, self.request.command, None, False, count]
-            self._deliver(self.asker, self._write(journal, MASS_CANCELED, None, fields))
+            self._deliver(journal, self.asker, self._write(journal, MASS_CANCELED, None, fields))
 
     def add_note(self, journal: Journal, session: Session, note: str) -> None:
         """Add the report of a refusal that a node has decided on. Its event follows, and counts the report."""
         fields: list[object] = [None, None, None, None, None, None, False, None, note]
-        self._deliver(session, self._write(journal, SESSION_CHANGED, None, fields, events_ahead=1))
+        self._deliver(journal, session, self._write(journal, SESSION_CHANGED, None, fields, events_ahead=1))
 
     def _write(
         self, journal: Journal, kind: int, order: Order | bytes | None, later: list[object], events_ahead: int = 0
@@ -305,12 +344,29 @@ class Sessions(Observer):
             write_order(out, order)
         return out
 
-    def _deliver_to_all(self, receivers: list[Session]) -> None:
+    def _deliver_to_all(self, journal: Journal, receivers: list[Session]) -> None:
         report = self._out.getvalue()
         for session in receivers:
-            self._deliver(session, report)
+            self._deliver(journal, session, report)
 
-    def _deliver(self, session: Session, report: bytes) -> None:
-        session.outbox.reports.append(report)
-        if len(session.outbox.reports) > self.most_reports:
-            session.keep_at_most(self.most_reports)
+    def _deliver(self, journal: Journal, session: Session, report: bytes) -> None:
+        """O(1), and O(sessions) once for each batch of reports."""
+        session.outbox.add(report)
+        self.report_count += 1
+        if not self.has_rooms:
+            if session.outbox.count > self.share:
+                self._keep_at_most(session, self.share)
+        elif self.report_count % self.room.batch == 0 and self.report_count > self.room.spare_of_one:
+            self._make_room(journal.time)
+
+    def _make_room(self, time: int) -> None:
+        """One batch of reports has come. Up to two go, so that a room that is too full empties step by step."""
+        for _ in range(2):
+            loser = self.room.loser(self.by_id, time)
+            if loser is None:
+                return
+            self._keep_at_most(loser, loser.outbox.count - self.room.batch)
+
+    def _keep_at_most(self, session: Session, most_reports: int) -> None:
+        self.report_count -= session.outbox.count - most_reports
+        session.keep_at_most(most_reports)

@@ -32,16 +32,21 @@ from raftbook.vocabulary.types import (
 )
 
 WEEK_NS: Final = 7 * 24 * 60 * 60 * 10**9
+TEN_MINUTES_NS: Final = 10 * 60 * 10**9
 
 
 @dataclass(slots=True, eq=False)
 class NaiveName:
-    """`until` is the report with which the name is forgotten, once that is known."""
+    """`until` is the report with which the name is forgotten, once that is known. A mass cancel has no order."""
 
     name: str
-    order: NaiveOrder
+    order: NaiveOrder | None
     is_current: bool = True
     until: int | None = None
+
+    @property
+    def order_id(self) -> int:
+        return 0 if self.order is None else self.order.order_id
 
 
 @dataclass(slots=True, eq=False)
@@ -53,6 +58,7 @@ class NaiveSession:
     dropped: int = 0
     numbered: dict[int, int] = field(default_factory=dict)
     all_names: list[NaiveName] = field(default_factory=list)
+    most_numbered: int = LARGEST
 
     def change(self, **changes: Any) -> None:
         self.record = self.record._replace(**changes)
@@ -63,13 +69,22 @@ class NaiveSession:
         return [one for one in self.all_names if one.until is None or one.until > self.dropped]
 
     def current_name(self, order_id: int) -> str | None:
-        return next((one.name for one in self.names if one.order.order_id == order_id and one.is_current), None)
+        return next((one.name for one in self.names if one.order_id == order_id and one.is_current), None)
 
     @property
     def limit(self) -> int:
         """The highest `next_outgoing` that the last mark allows."""
         record = self.record
-        return record.mark_number + (len(self.reports) + 1 - record.mark_report if record.sends_reports else 1_000)
+        without_number = len(self.reports) + 1 - record.mark_report
+        return record.mark_number + (min(without_number, self.most_numbered) if record.sends_reports else 1_000)
+
+    def count(self, kind: str) -> int:
+        """How many of its kept reports are `unsent`, `waiting` or `spare`."""
+        record = self.record
+        after_mark = 0 if record.mark_report <= self.dropped else len(self.reports) + 1 - record.mark_report
+        if kind == "spare":
+            return len(self.reports) - self.dropped - after_mark
+        return after_mark if (kind == "waiting") == (record.connected_at is None) else 0
 
     def mark(self, next_outgoing: int, *, sends_reports: bool = False) -> None:
         refuse_unless(self.record.mark_number <= next_outgoing <= self.limit, Reason.WRONG_NUMBER)
@@ -132,6 +147,8 @@ class NaiveSessions:
                 self._report([session], EventKind.SESSION_CHANGED, self._records.event_count + 1, note=command.note)
             case commands.SessionMark():
                 session.mark(command.next_outgoing, sends_reports=command.sends_reports)
+                if self._records.feature_level >= 5:
+                    session.most_numbered = self._records.closed_orders_kept
             case commands.SessionLogoff():
                 self._end_connection(session, command.next_outgoing, is_orderly=command.is_orderly)
         session.change(next_incoming=max(record.next_incoming, command.next_incoming or 1))
@@ -149,15 +166,12 @@ class NaiveSessions:
             session.mark(command.next_outgoing)
             session.change(ended_orderly=True)
         elif session is None:
-            for others, most in ((self.sessions, 1_000), (self._of(command.account), 20)):
-                copies = [other for other in others if other.record.session_type is SessionType.DROP_COPY]
-                is_too_many_copies = command.session_type is SessionType.DROP_COPY and len(copies) >= most / 2
-                refuse_unless(len(others) < most and not is_too_many_copies, Reason.TOO_MANY_SESSIONS)
+            self._make_place(command)
             self._last_id += 1
             named = (self._last_id, *command[:3])
             session = NaiveSession(SessionRecord(*named, 0, None, None, False, True, 1, 1, 1, False, 0, 0, None))
             self.sessions.append(session)
-            self._drop_reports()
+            self._keep_shares()
         else:
             record = session.record
             was_reset = (record.connected_at, record.ended_orderly, record.mark_number) == (None, True, 1)
@@ -173,6 +187,22 @@ class NaiveSessions:
             idle_since=None,
         )
         return session
+
+    def _make_place(self, command: commands.SessionLogon) -> None:
+        is_copy = command.session_type is SessionType.DROP_COPY
+        for others, most in ((self._of(command.account), 20), (self.sessions, 1_000)):
+            copies = [other for other in others if other.record.session_type is SessionType.DROP_COPY]
+            if len(others) >= most or (is_copy and len(copies) >= most / 2):
+                idle = [other for other in (copies if is_copy else others) if self._may_give_way(other)]
+                refuse_unless(self._records.feature_level >= 5 and len(idle) > 0, Reason.TOO_MANY_SESSIONS)
+                self._forget(max(idle, key=lambda other: (not other.reports, other.record.session_id)))
+                return
+
+    def _may_give_way(self, session: NaiveSession) -> bool:
+        since = session.record.idle_since
+        if since is None or session.count("waiting") > 0:
+            return False
+        return not session.reports or self._records.time - since >= TEN_MINUTES_NS
 
     def _control(self, session: NaiveSession, action: SessionAction) -> None:
         self._end_connection(session)
@@ -201,8 +231,11 @@ class NaiveSessions:
         return {session: min(since + WEEK_NS, LARGEST) for session, since in idle.items() if since is not None}
 
     def forget_idle(self) -> None:
+        gone = 0
         for session, time in self.forget_times().items():
-            if time <= self._records.time:
+            has_done_enough = self._records.feature_level >= 5 and gone >= 10 * self._records.closed_orders_kept
+            if time <= self._records.time and not has_done_enough:
+                gone += len(session.reports) - session.dropped
                 self._forget(session)
 
     def _forget(self, session: NaiveSession) -> None:
@@ -236,19 +269,24 @@ class NaiveSessions:
     def named_order(self, command: commands.CancelOrder | commands.ReplaceOrder) -> NaiveOrder | None:
         assert self.asked is not None
         for one in self.asked[0].names:
-            answers_to = one.is_current or one.name == one.order.command.client_order_id
-            if answers_to and (one.name == command.client_order_id or one.order.order_id == command.order_id):
+            answers_to = one.order is not None and (one.is_current or one.name == one.order.command.client_order_id)
+            if answers_to and (one.name == command.client_order_id or one.order_id == command.order_id):
                 return self._if_known(one.order)
         return None
 
-    def _if_known(self, order: NaiveOrder) -> NaiveOrder | None:
+    def _if_known(self, order: NaiveOrder | None) -> NaiveOrder | None:
         return order if order in self._records.orders else None
+
+    def refuse_used_name(self) -> None:
+        assert self.asked is not None
+        session, request = self.asked
+        refuse_unless(all(one.name != request.name for one in session.names), Reason.DUPLICATE_CLIENT_ORDER_ID)
 
     def check_change(self, order: NaiveOrder | None) -> None:
         """What a session checks before a cancel or a replace."""
         assert self.asked is not None
-        session, request = self.asked
-        refuse_unless(all(one.name != request.name for one in session.names), Reason.DUPLICATE_CLIENT_ORDER_ID)
+        request = self.asked[1]
+        self.refuse_used_name()
         if order is None:
             raise RefusedError(Reason.UNKNOWN_ORDER)
         terms = ("symbol", "side", "order_type", "time_in_force", "post_only", "self_trade_prevention")
@@ -289,6 +327,8 @@ class NaiveSessions:
                 told = {"order": event.order, "reason": event.reason, "duplicate": event.duplicate}
                 self._report([session], event.kind, number, **told, **of_request)
             elif isinstance(event, MassCanceled):
+                if self._records.feature_level >= 5 and request.name is not None:
+                    session.all_names.append(NaiveName(request.name, None, False, len(session.reports) + 1))
                 count = min(event.canceled_count + (request.canceled_before or 0), LARGEST)
                 self._report([session], event.kind, number, canceled_count=count, **of_request)
 
@@ -320,7 +360,7 @@ class NaiveSessions:
             name = current or name
             if current is not None and state.status not in LIVE_STATUSES:
                 for one in session.names:
-                    if one.order.order_id == state.order_id and one.until is None:
+                    if one.order_id == state.order_id and one.until is None:
                         one.until = len(session.reports) + 1
                 session.change(open_orders=session.record.open_orders - 1)
                 if session.record.open_orders == 0 and session.record.connected_at is None:
@@ -333,10 +373,36 @@ class NaiveSessions:
                 SessionReport(kind, self._records.log_index, self._records.time, event_number, **fields)
             )
             session.change(report_count=len(session.reports))
-        self._drop_reports()
+            if self._records.feature_level >= 5:
+                self._make_room()
+        self._keep_shares()
 
-    def _drop_reports(self) -> None:
+    def _keep_shares(self) -> None:
         kept = self._records.closed_orders_kept
         most = max(1, min(10 * kept, 100 * kept // len(self.sessions)))
-        for session in self.sessions:
+        for session in self.sessions if self._records.feature_level < 5 else ():
             session.dropped = max(session.dropped, len(session.reports) - most)
+
+    def _make_room(self) -> None:
+        batch = max(1, self._records.closed_orders_kept // 40)
+        if sum(len(session.reports) - session.dropped for session in self.sessions) % batch == 0:
+            for _ in range(2):
+                if (loser := self._loser(batch)) is not None:
+                    loser.dropped += batch
+
+    def _loser(self, batch: int) -> NaiveSession | None:
+        kept = self._records.closed_orders_kept
+        for kind, most in (("unsent", 200 * kept), ("waiting", 100 * kept), ("spare", 100 * kept)):
+            counts = [session.count(kind) for session in self.sessions]
+            largest = self.sessions[counts.index(max(counts))]
+            if kind == "spare" and max(counts) >= 10 * kept + batch:
+                return largest
+            if sum(counts) > most:
+                old = [one for one in self.sessions if kind == "spare" and self._has_old_reports(one, batch)]
+                return [*old, largest][0]
+        return None
+
+    def _has_old_reports(self, session: NaiveSession, batch: int) -> bool:
+        if session.count("spare") < 2 * batch or not (session.record.connected_at or session.record.ended_orderly):
+            return False
+        return self._records.time - session.reports[session.dropped].timestamp >= TEN_MINUTES_NS

@@ -308,7 +308,9 @@ class Invariants:
             require(not node.has_work_left, f"{name} has submissions that were not executed: {node.intake.state()}")
             node.state.exchange.check()
         states = {node.node_id: node.state for node in members}
-        self.events = replay(self.decided, self.digests, self.answers, states)
+        self.events = replay(
+            self.decided, self.digests, self.answers, states, self._cluster.settings.closed_orders_kept
+        )
 
 
 def _decided(journal: Journal, index: int) -> Decided:

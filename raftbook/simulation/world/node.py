@@ -11,6 +11,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProtocolError, RaftbookError, StorageError
 from raftbook.member.member import REPORT_S, Member, MemberSettings
 from raftbook.member.storage_folder import StorageFolder
@@ -61,6 +62,8 @@ class SimulatedNode(Machine):
         self._folder = StorageFolder(
             self.disk, CLUSTER_NAME, self.node_id, self._start_ns, segment_size_bytes=size_bytes
         )
+        if self._folder.state.index == 0:
+            self._folder.state.exchange = Exchange(closed_orders_kept=cluster.settings.closed_orders_kept)
         check_level(self, self._folder.state)
         if self.disk in self.journals:
             self.checks.files_opened(self, self.journal, self._folder.journal, self._all_was_durable)

@@ -49,6 +49,7 @@ def replay(
     digests: Mapping[int, bytes],
     answers: Iterable[Execution],
     states: Mapping[str, StateMachine],
+    closed_orders_kept: int,
 ) -> Counter[str]:
     """How often each event happened, and each kind of step of a schedule.
 
@@ -56,7 +57,8 @@ def replay(
 
     O(log x orders known), because of the naive engine.
     """
-    state, naive = StateMachine(), NaiveExchange()
+    state, naive = StateMachine(), NaiveExchange(closed_orders_kept)
+    state.exchange = Exchange(closed_orders_kept=closed_orders_kept)
     executions: dict[tuple[str, int], Execution] = {}
     events: Counter[str] = Counter()
     mirror: Mirror | None = None

@@ -9,7 +9,7 @@ from raftbook.replication.network.messages import Release
 from raftbook.replication.ordered_log import RaftSettings
 from raftbook.replication.sequencer import SequencerLimits
 from raftbook.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 
 FAST_SYNCS_S: Final = (0.0001, 0.001)
 """A `sync_s` with which a node's loop writes small batches itself. With the default, it never does."""
@@ -43,5 +43,7 @@ class ClusterSettings(NamedTuple):
     """So many nodes begin with a release that does not know the newest feature level."""
     earlier_level: int = 1
     """The newest that this release knows."""
+    closed_orders_kept: int = CLOSED_ORDERS_KEPT
+    """The limits on the reports of FIX sessions are multiples of it."""
     clock_drift: float = 0.0
     """Monotonic clocks run too fast or too slow by up to this share."""

@@ -16,8 +16,8 @@ from cli.main import app
 from raftbook.client import RaftbookClient
 from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.process.node_app import NodeApp
-from raftbook.vocabulary.commands import SessionLogon
-from raftbook.vocabulary.types import MOST_SESSIONS, SessionType, Side
+from raftbook.vocabulary.commands import ReplaceOrder, SessionLogon
+from raftbook.vocabulary.types import MOST_SESSIONS, Number, SessionType, Side
 from tests.doors.fix.test_trading import BUY, check, expect, log_on
 from tests.support.fix_text import stamp
 from tests.support.fix_venue import Venue
@@ -65,8 +65,8 @@ async def test_an_administrator_loses_no_report_by_mistake():
         assert await admin.reset_fix_session(*ALICE) == reset, "the waiting report stays, so this needs no flag"
         assert "1 waiting report would be dropped; 1 open" in (await refusal(admin.forget_fix_session(*ALICE))).detail
 
-        venue.node.state.exchange.sessions.most_reports = 1
-        venue.order(Side.SELL, 100, 1)
+        venue.shrink(1)
+        venue.node.execute(*(ReplaceOrder("alice", None, "a", None, Number(6 + more, 0)) for more in range(110)))
         assert (await admin.cluster())["fix_sessions"]["with_lost_reports"] == 1
         assert "would be dropped" in (await refusal(admin.reset_fix_session(*ALICE))).detail
         await venue.log_on()
@@ -117,7 +117,8 @@ async def test_a_client_that_keeps_its_old_numbers_loses_no_report_and_repeats_n
         (logout,) = await (await log_on(venue, 5)).ask()
         assert "log on with MsgSeqNum 1" in logout
         client, old = await log_on(venue), f"{mass_cancel}|43=Y|122={stamp(time.time() - 60)}"
-        await check(client, [old + "|54=2"], "35=A", "150=F", "35=r|531=7")
+        other = old.replace("11=q", "11=r") + "|54=2"
+        await check(client, [old, other], "35=A", "150=F", "35=r|531=0", "35=r|531=7")
 
         await admin.forget_fix_session(*ALICE, accept_report_loss=True)
         client = await log_on(venue, 2)

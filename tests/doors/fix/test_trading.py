@@ -7,9 +7,20 @@ import gc
 import time
 import weakref
 
+import pytest
+
+from raftbook.doors.fix.protocol.logged import READ_A_POLL
 from raftbook.member.lost_connections import SILENT_REPORTS
-from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.types import MOST_SESSIONS_OF_ACCOUNT, Number, OrderType, Side, TimeInForce
+from raftbook.vocabulary.commands import NewOrder, SetAccountStatus, SetStatus
+from raftbook.vocabulary.types import (
+    MOST_SESSIONS_OF_ACCOUNT,
+    AccountStatus,
+    Number,
+    OrderType,
+    Side,
+    TimeInForce,
+    TradingStatus,
+)
 from tests.support.fix_text import has, stamp, wire
 from tests.support.fix_venue import Client, Venue
 from tests.support.memory_node import MemoryNode, make_config
@@ -41,6 +52,11 @@ async def check(client: Client, requests: list[str], *wanted: str) -> None:
     answers = await asyncio.wait_for(client.ask(*requests), 10)
     assert len(answers) == len(wanted), answers
     assert all(map(has, answers, wanted)), answers
+
+
+def sell(venue: Venue, count: int) -> None:
+    for _ in range(count):
+        venue.order(Side.SELL, 100, 1)
 
 
 def again(text: str) -> str:
@@ -212,16 +228,74 @@ async def test_a_large_mass_cancel_is_sliced_and_counts_all_orders():
 
 async def test_a_report_that_is_no_longer_kept_is_never_skipped():
     async with Venue() as venue:
+        venue.shrink(1)
         client = await log_on(venue)
-        await expect(client, "35=A")
-        venue.node.state.exchange.sessions.most_reports = 2
-        for name in "abc":
-            await check(client, [BUY.format(name)], "150=0")
-        (logout,) = await client.ask("35=2|7=1|16=0")
-        venue.order(Side.SELL, 100, 11)
+        await check(client, [BUY.format("a").replace("38=5", "38=500")], "35=A", "150=0")
+        sell(venue, 12)
+        await check(client, [], *["150=F"] * 12)
+        sell(venue, 1)
+        _, logout = await client.ask("35=2|7=1|16=0")
+        sell(venue, 115)
         logon, second = await (await log_on(venue, client.number)).ask()
         assert (logon[:4], "no longer kept" in logout, second) == ("35=A", True, logout)
-        await check(await log_on(venue), ["35=AF|584=m|585=7"], "35=A", "150=I|11=c|14=1")
+        await check(await log_on(venue), ["35=AF|584=m|585=7"], "35=A", "150=I|11=a|14=128")
+
+
+async def test_a_sweep_and_a_block_are_reported_whole_among_idle_sessions():
+    async with Venue() as venue:
+        venue.shrink(2)  # An equal share is 10 reports.
+        for number in range(18):
+            await expect(await log_on(venue, sender=f"idle{number}"), "35=A")
+        client, copy = await venue.log_on(target="RAFTBOOK"), await venue.log_on(target="RAFTBOOK-DC")
+        await check(client, [BUY.format(number) for number in range(60)], *["150=0"] * 60)
+        venue.order(Side.SELL, 100, 5 * 30)
+        venue.node.execute(SetAccountStatus("alice", AccountStatus.BLOCKED))
+        ends = [*(f"150=F|11={number}" for number in range(30)), *(f"150=4|11={number}" for number in range(30, 60))]
+        await check(client, [], *ends)
+        await check(copy, [], *["150=0"] * 60, *ends)
+
+
+@pytest.mark.parametrize("message", [BUY, "35=0|43=Y|58={}"], ids=("orders", "rejects"))
+async def test_a_client_that_does_not_read_is_not_read_and_others_go_on(message):
+    async with Venue() as venue:
+        venue.shrink(4)
+        client = await venue.log_on(target="RAFTBOOK")
+        (connection,) = venue.server.server_state.connections
+        connection.pause_writing()
+        for number in range(50):
+            client.send(message.format(number))
+        await check(await venue.log_on("bob", target="RAFTBOOK"), [BUY.format("b")], "150=0")
+        assert venue.node.state.exchange.sessions.get(1).outbox.count == 4
+        connection.resume_writing()
+        await check(client, [], *["150=0" if message is BUY else "35=3"] * 50)
+
+
+async def test_a_request_that_is_sent_again_is_not_executed_again():
+    async with Venue() as venue:
+        client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
+        await check(client, [BUY.format("a"), cancel_all], "150=0", "150=4", "35=r|533=1")
+        terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
+        venue.node.execute(*(NewOrder("ACME", "alice", f"o{number}", *terms) for number in range(260)))
+        again = [cancel_all + "|97=Y", cancel_all, "35=q|11=a|530=7", BUY.format("q"), BUY.format("a") + "|97=Y"]
+        await check(client, again, *["35=r|531=0"] * 3, "150=8|103=6", "150=I|39=4")
+        assert len(venue.node.state.exchange.orders()) == 260
+
+
+async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():
+    async with Venue() as venue:
+        client = await log_on(venue)
+        await check(client, [BUY.format("a")], "35=A", "150=0")
+        venue.node.execute(SetStatus("ACME", TradingStatus.CLOSED))
+        requests = [BUY.format("b"), PAIR, "35=G|11=c|41=a|38=7", "35=F|11=d|41=a", "35=q|11=q|530=1|55=ACME"]
+        refusals = ["150=8", "35=N|431=7", "35=9", "35=9", "35=r|531=0"]
+        await check(client, [*requests, BUY.format("e") + "|1=bob"], *refusals, "150=8|103=15")
+        await check(client, ["35=D"] * READ_A_POLL, *["35=3"] * READ_A_POLL)
+        venue.node.execute(SetStatus("ACME", TradingStatus.TRADING))
+        client = await log_on(venue, client.number + 1)
+        await expect(client, "35=A")
+        resent = [request.replace("|", "|97=Y|", 1) for request in (*requests, BUY.format("e"), BUY.format("f"))]
+        await check(client, resent, *refusals, "150=8|103=6", "150=0|11=f")
+        await check(client, [BUY.format("e"), resent[-2]], "150=0", "150=I")
 
 
 async def test_a_connection_leaves_no_cycle():
@@ -247,6 +321,8 @@ async def test_logons_that_the_cluster_cannot_take():
         for number in range(MOST_SESSIONS_OF_ACCOUNT):
             await expect(await log_on(venue, sender=f"alice@{number}"), "35=A")
         assert "an account 20" in await (await log_on(venue)).next()
+        await check(await log_on(venue, sender="alice@3"), ["35=5"], "35=A", "35=5")
+        await check(await log_on(venue), [BUY.format("a")], "35=A", "150=0")
 
 
 async def test_the_reject_for_a_wrong_clock_follows_earlier_answers_and_is_resent():

@@ -4,37 +4,59 @@
     logged.review(now)              # before each poll of the session, and when the session is closed
     logged.flush()                  # after each poll
 
-Review again at `due_at_s`, and when it `has_news` after an entry. After the end, review until it `is_done`.
+Review again at `due_at_s`, and when it `has_news` after an entry. A poll can make a review due at once. After the end,
+review until it `is_done`.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from math import inf
 from typing import Final
 
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import Message
+from raftbook.doors.fix.protocol.executions import is_execution
 from raftbook.doors.fix.protocol.logon import Logon, Purpose
 from raftbook.doors.fix.protocol.market import security_lists
-from raftbook.doors.fix.protocol.notes import note_of
+from raftbook.doors.fix.protocol.notes import note_of, read_note
 from raftbook.doors.fix.protocol.numbers import REPORTS_LOST, LogNumbers
-from raftbook.doors.fix.protocol.orders import CHANGE_KINDS, ORDER_KINDS, OrderRequest, Refusal, request_of
+from raftbook.doors.fix.protocol.orders import CHANGE_KINDS, ORDER_KINDS, OrderRequest, Refusal, refusal_of, request_of
 from raftbook.doors.fix.protocol.service import Log, Reject
 from raftbook.doors.fix.protocol.session import Now, Session, too_low
 from raftbook.doors.fix.protocol.status import COMPLETED_TAGS, Completion, mass_status, order_status, with_order
 from raftbook.doors.fix.protocol.steps import Steps
+from raftbook.engine.session_commands import NAME_IN_USE
+from raftbook.engine.sessions.outbox import Outbox
 from raftbook.engine.sessions.session import Session as KeptSession
-from raftbook.vocabulary.commands import SessionLogoff, SessionLogon, SessionRefusal
+from raftbook.vocabulary.command_bytes import decode_command
+from raftbook.vocabulary.commands import (
+    CancelAll,
+    Command,
+    NewList,
+    NewOrder,
+    SessionLogoff,
+    SessionLogon,
+    SessionRefusal,
+)
+from raftbook.vocabulary.event_bytes import decode_report
 from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    MOST_LIST_ORDERS,
     MOST_SESSIONS,
     MOST_SESSIONS_OF_ACCOUNT,
     SESSIONS_LEVEL,
+    Reason,
     SessionType,
 )
 
 LOGOFF_WAIT_S: Final = 0.1
 """How long a Logon waits for the logoff of the last connection. Only that has the exact numbers, and leaves no gap."""
 
+READ_A_POLL: Final = 500
+"""How many kept reports a poll reads for a request with PossResend."""
+
+_ANSWERED_BEFORE: Final = "this request has PossResend (97), and was answered before; to try again, use a new ClOrdID"
 _ORDER_KINDS: Final = frozenset(ORDER_KINDS)
 _AT_ONCE: Final = frozenset(
     (
@@ -47,6 +69,53 @@ _AT_ONCE: Final = frozenset(
     )
 )
 """All other messages wait for the reports before them, since an own message answers them."""
+
+
+class _Answered:
+    """The names of the requests that a session's kept reports answer without changing an order: mostly refusals.
+
+    The exchange does not remember these names. Only a request with PossResend needs them, so they are read on demand.
+    """
+
+    def __init__(self) -> None:
+        self.names: dict[str, int] = {}
+        """With the number of the last such report."""
+        self._found: deque[tuple[int, str]] = deque()
+        self._next_report = 1
+
+    def read_up_to(self, outbox: Outbox, end: int) -> bool:
+        """Reads some more reports. Returns whether it has read all before `end`."""
+        first = max(self._next_report, outbox.first)
+        self._next_report = max(first, min(end, first + READ_A_POLL))
+        for number in range(first, self._next_report):
+            for name in _answered_names(outbox.raw(number)):
+                self.names[name] = number
+                self._found.append((number, name))
+        for _ in range(MOST_LIST_ORDERS * READ_A_POLL):
+            if not self._found or self._found[0][0] >= outbox.first:
+                return self._next_report >= end
+            number, name = self._found.popleft()
+            if self.names.get(name) == number:
+                del self.names[name]
+        return False
+
+
+def _answered_names(raw: bytes) -> list[str]:
+    if is_execution(raw):
+        return []
+    report = decode_report(raw)
+    if report.note is not None:
+        refused = read_note(report.note)
+        return [named.client_order_id for named in refused.named] if isinstance(refused, Refusal) else []
+    command = None if report.command is None else decode_command(report.command)
+    return [] if command is None else _names_of(command, report.name)
+
+
+def _names_of(command: Command, name: str | None) -> list[str]:
+    """The ClOrdIDs of a request."""
+    if isinstance(command, NewList):
+        return [order.client_order_id for order in command.orders]
+    return [command.client_order_id if isinstance(command, NewOrder) else name or ""]
 
 
 class LoggedSession:
@@ -72,8 +141,13 @@ class LoggedSession:
         """Whether the log has, or will have, every request before the session's `next_incoming`."""
         self._may_be_forgotten = False
         """Whether the client continues a session of which the log has no message. It may resend executed requests."""
+        self._answers_step: int | None = None
         self._answers_end: int | None = None
-        """The message that is next waits for the reports before this one."""
+        """The message that is next waits for so many steps, and then for the reports before this one."""
+        self._answered = _Answered()
+        self._has_rejected = False
+        """Whether the last message was rejected. Then any message may cause a report."""
+        self._most_unsent = 1
         self._is_ending = self._has_logged_off = False
 
     # What the owner calls.
@@ -106,6 +180,8 @@ class LoggedSession:
         kept = self._held()
         if self._numbers is not None and kept is not None:
             self._numbers.follow(kept)
+        sessions = self._log.exchange.sessions
+        self._most_unsent = max(1, min(sessions.room.most_numbered, sessions.share // 2))
         if self._is_ending:
             self._log_off(kept)
         elif self._numbers is not None and kept is None:
@@ -131,10 +207,11 @@ class LoggedSession:
         kept = exchange.sessions.find(*self._name)
         if exchange.feature_level < SESSIONS_LEVEL:
             self._refuse(f"sessions need feature level {SESSIONS_LEVEL}; raise it with `raftbook cluster upgrade`")
-        elif kept is None and not exchange.sessions.has_room_for(logon.account, self._name[2]):
+        elif kept is None and not exchange.sessions.may_create(logon.account, self._name[2], exchange.time):
             self._refuse(
                 f"the cluster may have {MOST_SESSIONS} sessions, and an account {MOST_SESSIONS_OF_ACCOUNT}. "
-                "Half of them may be drop copies. Use the SenderCompID of a session that exists"
+                "Half of them may be drop copies, and no idle one can give way. "
+                "Use the SenderCompID of a session that exists, or ask the operator for `raftbook fix forget`"
             )
         elif kept is not None and kept.awaits_reset and logon.number != 1:
             # Otherwise the client would ignore the waiting reports for their low numbers, and resend old requests.
@@ -186,21 +263,60 @@ class LoggedSession:
         return self._numbers
 
     def may_take(self, message: Message, /) -> bool:
-        steps = self._steps
-        if steps.is_waiting or not (message.kind in _AT_ONCE or self._has_answered()):
+        steps, numbers = self._steps, self._accepted
+        is_request = message.kind in _ORDER_KINDS
+        if steps.is_waiting:
             return False
-        if not self._log.may_ask(steps.outstanding):
+        if (is_request or self._has_rejected) and numbers.unsent_count + steps.outstanding >= self._most_unsent:
+            return False  # The client must read first.
+        if is_request:
+            is_ready = self._knows_names_for(message)
+        else:
+            is_ready = message.kind in _AT_ONCE or numbers.next_report >= self._end_of_answers()
+        if not (is_ready and self._log.may_ask(steps.outstanding)):
             return False
-        self._answers_end = None
+        self._answers_step = self._answers_end = None
+        self._has_rejected = False
         return True
 
-    def _has_answered(self) -> bool:
-        """Reports that arise later do not count, so a busy session still gets its answers."""
-        if self._answers_end is None:
-            if self._steps.outstanding:
-                return False
+    def _end_of_answers(self) -> int:
+        """The report after the answers to all earlier messages. MAX_INTEGER while some are not executed.
+
+        Reports that arise later do not count, so a busy session still gets its answers.
+        """
+        steps = self._steps
+        if self._answers_step is None:
+            self._answers_step = steps.executed_count + steps.outstanding
+        if self._answers_end is None and steps.executed_count >= self._answers_step:
             self._answers_end = self._accepted.kept.outbox.end
-        return self._accepted.next_report >= self._answers_end
+        return MAX_INTEGER if self._answers_end is None else self._answers_end
+
+    def _knows_names_for(self, request: Message) -> bool:
+        """Whether `_repetition` can judge the request. Mostly that is left to the exchange."""
+        is_resent = request.unchecked(tags.POSS_RESEND) == "Y"
+        if not is_resent and request.kind != kinds.ORDER_MASS_CANCEL_REQUEST:
+            return True
+        end = self._end_of_answers()
+        if end == MAX_INTEGER:
+            return False
+        if is_resent and not self._answered.read_up_to(self._accepted.kept.outbox, end):
+            self.due_at_s = -inf
+            return False
+        return True
+
+    def _repetition(self, request: OrderRequest, message: Message, kept: KeptSession) -> str | None:
+        """Why the request must not be executed again.
+
+        A large mass cancel begins before the exchange sees its name, so the node has to check that.
+        """
+        if isinstance(request.command, CancelAll) and request.name in kept.names:
+            return NAME_IN_USE
+        if message.flag(tags.POSS_RESEND):
+            names = _names_of(request.command, request.name)
+            is_known_to_exchange = all(name in kept.names for name in names)
+            if not is_known_to_exchange and any(name in self._answered.names for name in names):
+                return _ANSWERED_BEFORE
+        return None
 
     def take(self, message: Message, next_incoming: int, /) -> bool:
         kept = self._accepted.kept
@@ -220,6 +336,7 @@ class LoggedSession:
 
     def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
         """Through the log. Otherwise the refusal could be lost, or the request be resent and executed."""
+        self._has_rejected = True
         kept, log, reports = self._accepted.kept, self._log, self._accepted.reports
         numbers = kept.session_id, kept.connection, next_incoming
         if isinstance(refused, Reject):
@@ -234,6 +351,8 @@ class LoggedSession:
 
     def _take_request(self, message: Message, kept: KeptSession, next_incoming: int) -> None:
         request = request_of(message, kept.account, self._max_resent_age_s, ages_cancels=self._may_be_forgotten)
+        if isinstance(request, OrderRequest) and (detail := self._repetition(request, message, kept)) is not None:
+            request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, detail)
         if isinstance(request, OrderRequest) and (message.has_rare_fields() or message.first_of(COMPLETED_TAGS)):
             request = self._completion.of(request, message, self._log.exchange, kept)
         if message.kind != kinds.NEW_ORDER_SINGLE:

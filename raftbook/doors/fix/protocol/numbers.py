@@ -17,6 +17,9 @@ REPORTS_LOST: Final = (
     "a report that this session lacks is no longer kept; log on with MsgSeqNum 1, and ask for the open orders (35=AF)"
 )
 
+MARKS_A_WINDOW: Final = 20
+"""A node marks again after this part of the reports that one mark allows. The next mark is then executed in time."""
+
 
 class LogNumbers:
     """A Numbering (service.py) for one connection number. It gives out only numbers that an executed mark allows.
@@ -34,11 +37,16 @@ class LogNumbers:
         self.reports = Reports(kept)
         self._steps = steps
         self._sends_reports = False
-        self._mark_step = 0
+        self._mark_step = self._progress_step = 0
+        self._reports_a_mark = max(1, log.exchange.sessions.room.most_numbered // MARKS_A_WINDOW)
 
     @property
     def has_lost_reports(self) -> bool:
         return self.next_report < self.kept.outbox.first
+
+    @property
+    def unsent_count(self) -> int:
+        return self.kept.outbox.end - self.next_report
 
     def follow(self, kept: KeptSession) -> None:
         self.kept, self._instruments = kept, self._log.exchange.instruments
@@ -47,10 +55,13 @@ class LogNumbers:
         """Logs a mark, unless the last one allows the next message."""
         is_used_up = not sends_reports and self.next_outgoing - self._marked_from >= MOST_OWN_MESSAGES
         if sends_reports != self._sends_reports or is_used_up:
-            self._sends_reports, self._marked_from = sends_reports, self.next_outgoing
-            numbers = self._session.next_incoming, self.next_outgoing
-            mark = SessionMark(self.kept.session_id, self.kept.connection, *numbers, sends_reports)
-            self._mark_step = self._steps.add(mark)
+            self._sends_reports = sends_reports
+            self._mark_step = self._add_mark()
+
+    def _add_mark(self) -> int:
+        self._marked_from = self.next_outgoing
+        numbers = self._session.next_incoming, self.next_outgoing
+        return self._steps.add(SessionMark(self.kept.session_id, self.kept.connection, *numbers, self._sends_reports))
 
     def take_own(self) -> int | None:
         return self._take(sends_reports=False)
@@ -59,6 +70,9 @@ class LogNumbers:
         outbox = self.kept.outbox
         if not outbox.first <= self.next_report < outbox.end:
             return None
+        is_due = self._sends_reports and self.next_outgoing - self._marked_from >= self._reports_a_mark
+        if is_due and self._progress_step <= self._steps.executed_count:
+            self._progress_step = self._add_mark()  # It tells the exchange that the earlier reports are sent.
         number = self._take(sends_reports=True)
         if number is None:
             return None
@@ -74,7 +88,7 @@ class LogNumbers:
 
     def _take(self, *, sends_reports: bool) -> int | None:
         self.mark(sends_reports=sends_reports)
-        if self._mark_step > self._steps.executed_count:
+        if self._mark_step > self._steps.executed_count or self.next_outgoing >= self.kept.outbox.limit:
             return None
         self.next_outgoing += 1
         return self.next_outgoing - 1

@@ -7,7 +7,6 @@ without an order is known to one connection alone.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import islice
 from typing import Final, final
 
 from raftbook.doors.fix.protocol import kinds, orders, tags
@@ -115,7 +114,7 @@ class Reports:
         self, number: int, outbox: Outbox, report_number: int, instruments: Mapping[str, Instrument]
     ) -> Numbered:
         """The outbox must have this report."""
-        raw = outbox.reports[report_number - outbox.first]
+        raw = outbox.raw(report_number)
         if is_execution(raw):
             body = self._executions.report(raw, instruments)
             return Numbered(number, kinds.EXECUTION_REPORT, body, self._executions.time_ns)
@@ -127,15 +126,14 @@ class Reports:
         """The order as this session knows it: filled, if a replace has filled it. It searches each report once."""
         if order.status is not OrderStatus.CANCELED or not order.filled_quantity:
             return order
-        number = outbox.end
-        for raw in islice(reversed(outbox.reports), outbox.end - self._searched_end):
-            number -= 1
+        for number in range(max(self._searched_end, outbox.first), outbox.end):
+            raw = outbox.raw(number)
             if REPLACED_TO_ZERO in raw:
                 report = decode_report(raw)
                 if report.order is not None and is_filled_by_replace(report):
                     self._filled[report.order.order_id] = number
         self._searched_end = outbox.end
-        if len(self._filled) > 2 * len(outbox.reports):
+        if len(self._filled) > 2 * outbox.count:
             self._filled = {order_id: at for order_id, at in self._filled.items() if at >= outbox.first}
         return as_filled(order) if order.order_id in self._filled else order
 
@@ -182,8 +180,8 @@ def _last_report_of(name: str, outbox: Outbox, report_number: int) -> SessionRep
     The engine does not find an order by a name that a replace has ended, or by that of a refused replace. The search
     decodes few of the LOOK_BACK reports: those of one chain of requests.
     """
-    later = outbox.end - report_number
-    recent = [*islice(reversed(outbox.reports), later, later + LOOK_BACK)]
+    oldest = max(outbox.first, report_number - LOOK_BACK)
+    recent = [outbox.raw(number) for number in range(report_number - 1, oldest - 1, -1)]
     order: OrderState | None = None
     marks, steps = _marks_of(name), 0
     for raw in recent:

@@ -45,6 +45,7 @@ NO_ORDERS: Final = 73
 NO_RPTS: Final = 82
 RPT_SEQ: Final = 83
 CXL_QTY: Final = 84
+POSS_RESEND: Final = 97
 ENCRYPT_METHOD: Final = 98
 STOP_PX: Final = 99
 CXL_REJ_REASON: Final = 102

@@ -1,0 +1,87 @@
+"""How many reports the sessions keep, and which of them go first. This is rule 41 of SEMANTICS.md from level 5 on.
+
+Three kinds of reports have a room each, so no kind takes the room of another:
+
+- *Unsent* reports are those of a connected session, from its last mark on.
+- *Waiting* reports are the same for a session without a connection.
+- *Spare* reports were sent, and serve only a resend. If a session has lost a report of the other kinds, its client
+  must begin anew, so all its reports are spare.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from raftbook.vocabulary.types import SECOND_NS
+
+if TYPE_CHECKING:
+    from raftbook.engine.sessions.session import Session
+
+READ_AFTER_NS: Final = 600 * SECOND_NS
+"""A sent report of this age has probably been read, unless its client was cut off."""
+
+
+@final
+class Room:
+    """The limits are multiples of CLOSED_ORDERS_KEPT, so that tests can make them small."""
+
+    __slots__ = ("batch", "most_numbered", "most_spare", "most_unsent", "most_waiting", "spare_of_one")
+
+    def __init__(self, kept: int) -> None:
+        self.most_unsent = 200 * kept
+        self.most_waiting = 100 * kept
+        self.most_spare = 100 * kept
+        self.spare_of_one = 10 * kept
+        self.most_numbered = kept
+        """A mark gives numbers to at most so many reports."""
+        self.batch = max(1, kept // 40)
+        """Reports are dropped so many at a time."""
+
+    @property
+    def most_in_all(self) -> int:
+        return self.most_unsent + self.most_waiting + self.most_spare + self.batch
+
+    def loser(self, sessions: dict[int, Session], time: int) -> Session | None:
+        """The session that loses its oldest reports next. None if there is room for all. O(sessions)."""
+        unsent, waiting, spare = _Largest(), _Largest(), _Largest()
+        for session in sessions.values():
+            owed = session.outbox.owed_count
+            (waiting if session.connected_at is None else unsent).add(session, owed)
+            spare.add(session, session.outbox.count - owed)
+        if unsent.total > self.most_unsent:
+            return unsent.session
+        if waiting.total > self.most_waiting:
+            return waiting.session
+        if spare.count >= self.spare_of_one + self.batch:
+            return spare.session
+        if spare.total <= self.most_spare:
+            return None
+        for session in sessions.values():
+            if self._has_old_reports(session, time):
+                return session
+        return spare.session
+
+    def _has_old_reports(self, session: Session, time: int) -> bool:
+        outbox = session.outbox
+        if outbox.count - outbox.owed_count < 2 * self.batch:
+            return False
+        was_cut_off = session.connected_at is None and not session.ended_orderly
+        return not was_cut_off and outbox.oldest_time() + READ_AFTER_NS <= time
+
+
+@final
+class _Largest:
+    """Sums the reports of one kind, and finds the first session with the most."""
+
+    __slots__ = ("count", "session", "total")
+
+    def __init__(self) -> None:
+        self.total = 0
+        self.count = 0
+        self.session: Session | None = None
+
+    def add(self, session: Session, count: int) -> None:
+        self.total += count
+        if count > self.count:
+            self.count = count
+            self.session = session
