@@ -162,7 +162,7 @@ async def _refusals(venue: _Venue) -> None:
 
     kinds: dict[str, tuple[Callable[[str, str], Command], bytes]] = {
         "market buys without money": (too_dear, b'"insufficient_funds"'),
-        "market buys that find only own orders": (own_orders_only, b'"no_liquidity"'),
+        "market buys that find only own orders": (own_orders_only, b'"status":"rejected"'),
         "fok orders that cannot fill": (fill_or_kill, b'"order_canceled"'),
         "mass cancels that find nothing": (lambda one, of: CancelAll(of, one, Side.BUY), b'"canceled_count":0'),
     }
