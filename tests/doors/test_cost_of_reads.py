@@ -96,7 +96,6 @@ NO_KEY = "/v1/key"
 UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
     "/metrics": "has a line for each asset, which is little of its answer",
-    "/v1/book/{symbol}?level=3&depth=5": "counts the orders of at most 500 levels a side",
     "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
     "/api/v3/openOrderList": "looks at the open orders of the account",
@@ -218,7 +217,8 @@ async def work_of_reads(size: int) -> dict[str, Work]:
 
 @pytest.mark.interpreted
 @pytest.mark.campaign
-async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer():
+async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer(monkeypatch):
+    monkeypatch.setattr(MemoryNode, "_on_timer", lambda *_: None)  # Its work would count for a read, on a slow machine.
     small, large = await work_of_reads(SIZE), await work_of_reads(10 * SIZE)
     faster_than_the_market, without_the_answer = set(), set()
     for name, before in small.items():
@@ -244,7 +244,14 @@ async def test_a_child_gives_the_same_answers_as_the_loop(monkeypatch):
         ("allOrderList", {"startTime": 1}),
         ("orderList", {"origClientOrderId": "list"}),
     )
-    of_v1 = ("orders", "orders?account=alice&limit=3", "orders?status=all&from_order_id=5", "checkpoint?books=true")
+    of_v1 = (
+        "orders",
+        "orders?account=alice&limit=3",
+        "orders?status=all&from_order_id=5",
+        "checkpoint?books=true",
+        "book/S0",
+        "book/S0?level=3",
+    )
     transport = httpx.ASGITransport(with_binance(service))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
 

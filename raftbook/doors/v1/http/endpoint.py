@@ -1,12 +1,12 @@
 """Endpoints are declared above their handlers. The route, the parameters and OpenAPI follow from the declaration.
 
 A handler returns an Answer, which is sent as JSON or CBOR, or raises a problem. A client that accepts neither is
-refused before the handler runs. A handler that reads much of the state returns a Reading.
+refused before the handler runs. A handler that reads much of the state returns a Reading or a Copy.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, Final, NamedTuple, TypeVar
@@ -29,6 +29,7 @@ from raftbook.server.formats.bodies import has_body
 from raftbook.server.formats.media_types import CBOR, JSON, accepted_media_type
 from raftbook.server.formats.problems import LOG_INDEX_HEADER, malformed
 from raftbook.server.formats.responses import response_of
+from raftbook.server.formats.slices import pieces_of
 from raftbook.vocabulary.types import Role
 
 MANY: Final = "commands"
@@ -54,8 +55,16 @@ class Reading(NamedTuple):
     read: Callable[[], Awaitable[Answer]]
 
 
-Handler = Callable[[Request, Query], Awaitable[Answer | Reading | Response]]
-_HandlerT = TypeVar("_HandlerT", bound=Callable[..., Awaitable[Answer | Reading | Response]])
+class Copy(NamedTuple):
+    """A document of `size` orders or levels, however many they are. `make` may be called in a child (slices.py)."""
+
+    size: int
+    log_index: Callable[[], int]
+    make: Callable[[], object]
+
+
+Handler = Callable[[Request, Query], Awaitable[Answer | Reading | Copy | Response]]
+_HandlerT = TypeVar("_HandlerT", bound=Callable[..., Awaitable[Answer | Reading | Copy | Response]])
 
 _DECLARED: Final = "__endpoints__"
 _LONGEST_EMPTY_BODY: Final = 64
@@ -114,6 +123,8 @@ class EndpointRoute(Route):
                 return result
             if isinstance(result, Answer):
                 return await _response(request, result, media_type)
+            if isinstance(result, Copy):
+                return await _copied(request, result, media_type)
             async with desk_of(request.scope).reading(caller_of(request.scope), result.size):
                 return await _response(request, await result.read(), media_type)
 
@@ -159,6 +170,21 @@ async def _response(request: Request, answer: Answer, media_type: str) -> Respon
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
     body = await desk_of(request.scope).encoded(caller_of(request.scope), answer.document, media_type)
     return response_of(body, answer.status, media_type, headers)
+
+
+async def _copied(request: Request, copy: Copy, media_type: str) -> Response:
+    headers, caller = {"Vary": "Accept"}, caller_of(request.scope)
+
+    def pieces() -> Iterator[bytes]:
+        yield from pieces_of(copy.make(), media_type)
+
+    def begin() -> Iterator[bytes]:
+        headers[LOG_INDEX_HEADER] = str(copy.log_index())
+        return pieces()
+
+    body = await desk_of(request.scope).slices.pieces(caller.name, copy.size, begin)
+    caller.check_current()  # The key may have been revoked meanwhile.
+    return response_of(body, 200, media_type, headers)
 
 
 class Handlers:

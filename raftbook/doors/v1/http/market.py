@@ -10,7 +10,7 @@ from starlette.requests import Request
 
 from raftbook.doors.callers import caller_of
 from raftbook.doors.v1.http.answers import Tickers
-from raftbook.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
+from raftbook.doors.v1.http.endpoint import Answer, Copy, Handlers, read_endpoint
 from raftbook.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
 from raftbook.doors.v1.reading.query import (
     SYMBOL,
@@ -35,7 +35,7 @@ from raftbook.json_format.market import candle_to_json, candles_to_json, level3_
 from raftbook.json_format.numbers import price_text
 from raftbook.json_format.views import listing_writer
 from raftbook.market_data.candles import CANDLE_INTERVALS
-from raftbook.server.formats.slices import SMALL_READING, Items
+from raftbook.server.formats.slices import Items
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
@@ -43,7 +43,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
 MAX_BOOK_DEPTH: Final = 5_000
 """Price levels of each side, or orders. Without `depth`, this is the number of levels."""
 MAX_BOOK_ORDERS: Final = 25_000
-"""Orders of each side without `depth`. They are read in one turn, so all are from the same log index."""
+"""Orders of each side without `depth`."""
 DAYS_TIMEOUT_S: Final = 1.0
 """Tickers are answered without the figures of the day if the history takes longer."""
 
@@ -78,7 +78,7 @@ _BEFORE: Final = time_parameter(
 
 class MarketHandlers(Handlers):
     @read_endpoint("/v1/book/{symbol}", documents.Book, documents.OrderByOrderBook, query=(_DEPTH, _LEVEL), tag=_TAG)
-    async def book(self, _: Request, query: Query) -> Reading:
+    async def book(self, _: Request, query: Query) -> Copy:
         """The order book. Level 2 has a pair (price, displayed quantity) for each price, level 3 has every order.
 
         Without `depth`, it has the best 5,000 levels of each side, or at level 3 the first 25,000 orders of each side.
@@ -180,21 +180,16 @@ class MarketHandlers(Handlers):
             return Days({})
 
 
-def read_book(state: Callable[[], StateMachine | Feed], query: Query) -> Reading:
+def read_book(state: Callable[[], StateMachine | Feed], query: Query) -> Copy:
     """The answer to GET /v1/book, from a state that has the symbol."""
     symbol, level = query["symbol"], query["level"]
     depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
     book = state().exchange.books[symbol]
-    if level == 2:
-        size = len(book.bids.levels) + len(book.asks.levels)
-    else:
-        # A book with more levels than these is large anyway.
-        levels = [level for side in (book.bids, book.asks) for level in side.best_levels(SMALL_READING)]
-        size = sum(level.order_count for level in levels)
-    return Reading(min(size, 2 * depth), lambda: _book(state(), symbol, level, depth))
+    size = sum(min(depth, len(side.levels) if level == 2 else side.order_count) for side in (book.bids, book.asks))
+    return Copy(size, lambda: state().index, lambda: _book(state(), symbol, level, depth))
 
 
-async def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int) -> Answer:
+def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int) -> Json:
     book = state.exchange.books[symbol]
     instrument = book.instrument
     bids, asks = state.exchange.depth(symbol, depth if level == 2 else 0)
@@ -202,7 +197,7 @@ async def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int)
     if level == 3:
         document["bids"] = _resting(book.bids, depth, instrument)
         document["asks"] = _resting(book.asks, depth, instrument)
-    return Answer(document, state.index)
+    return document
 
 
 def _is_over(book: OrderBook) -> bool:

@@ -17,10 +17,10 @@ from raftbook.doors.v1.http.commands import COMMAND_ENDPOINTS
 from raftbook.doors.v1.http.endpoint import (
     MANY,
     Answer,
+    Copy,
     Endpoint,
     EndpointRoute,
     Handler,
-    Reading,
     declarations_of,
     routes_of,
 )
@@ -141,7 +141,7 @@ class InstanceHandlers(ForwardingHandlers):
 
     # What is local.
 
-    async def _book(self, _: Request, query: Query) -> Reading:
+    async def _book(self, _: Request, query: Query) -> Copy:
         follower, at_least, wait_s = self._auditor.follower, query["at_least"], query["wait_s"]
         if at_least is not None and "consistency" in query:
             malformed("at_least", "cannot be combined with consistency; leave one of them out")
