@@ -135,6 +135,9 @@ SESSION_ROOM_LEVEL: Final = 5
 session remembers the name of a mass cancel.
 """
 
+NOTE_ROUTE_LEVEL: Final = 5
+"""From this feature level on, all nodes can read the route of a FIX request in the note of its refusal."""
+
 SIGNING_LEVEL: Final = 5
 """From this feature level on, nodes enter their signing keys, and sign receipts and the list of voters."""
 

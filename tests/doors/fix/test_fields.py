@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from raftbook.fix_format import fields
+from raftbook.vocabulary.commands import RaiseLevel
+from raftbook.vocabulary.types import SESSIONS_LEVEL
 from tests.support.fix_text import has
-from tests.support.fix_venue import Market
+from tests.support.fix_venue import Market, Venue
+from tests.support.memory_node import MemoryNode
 
 ORDER = "55=COIN|54=1|40=2|44=10|38=5"
 PAIR = "35=E|66={0}|69=OCO|73=2|11={0}p|55=COIN|54=2|38=1|40=2|44=110|11={0}s|55=COIN|54=2|38=1|40=3|99=5"
@@ -88,7 +93,7 @@ async def test_answers_go_back_to_the_third_party():
             (f"35=G|11=a2|41=a|38=4|{one}", to_one),
             (f"35=D|11=e|{ORDER}|59=2|{one}", to_one),
             (f"35=D|11=e|{ORDER}|59=6|{two}", to_two),
-            (f"35=D|11=e|{ORDER}|115={'x' * 60}", f"128={'x' * 60}"),
+            (f"35=D|11=e|{ORDER}|59=2|115={'x' * 60}", f"128={'x' * 60}"),
             (f"35=D|11=e|{one}", to_one),
             (f"35=F|11=f|41=none|{two}", to_two),
             ("35=F|11=f|41=none", ""),
@@ -107,8 +112,62 @@ async def test_answers_go_back_to_the_third_party():
         assert [route_in(fill) for fill in await market.ask()] == [to_one, to_two, "115=VENUE", ""]
 
 
+@pytest.mark.parametrize(
+    ("route", "whole", "part"),
+    [
+        (f"116={'d' * 40}|115=FIRM|144={'%' * 20}", f"129={'d' * 40}|128=FIRM|145={'%' * 20}", "128=FIRM"),
+        (f"115={'f' * 200}", f"128={'f' * 200}", ""),
+        (f"115={'f' * 2_000}", "", ""),
+    ],
+    ids=("a long desk", "a long firm", "too long to repeat"),
+)
+async def test_an_order_with_a_long_route_is_accepted(route, whole, part):
+    async with Market() as market:
+        await market.of_other("55=COIN|54=2|40=2|44=20|38=5")
+        requests = f"35=D|11=a|{ORDER}", "35=D|11=b|55=COIN|54=1|40=1|152=40.25", PAIR.format("l")
+        answers = await market.ask(*(f"{request}|{route}" for request in requests))
+        assert kinds_of(answers) == ["150=0", "150=0", "150=F", "150=0", "150=0"]
+        assert ({*map(route_in, answers)}, has(answers[2], "152=40.25")) == ({whole}, True)
+        await market.log_on_again()
+        for wanted in (part, whole):
+            await market.of_other("55=COIN|54=2|40=2|44=10|38=1")
+            answers = await market.ask() + await market.ask(f"35=F|11=c|41=none|{route}")
+            assert [*map(route_in, answers)] == [wanted, whole]
+
+
+async def test_a_copy_of_an_order_may_come_by_another_route():
+    async with Market() as market:
+        await market.ask(f"35=D|11=a|{ORDER}")
+        answers = await market.ask(f"35=D|11=a|{ORDER}|115=ONE"), await market.ask(f"35=D|11=a|{ORDER}|59=1|115=TWO")
+        assert [(*kinds_of(one), route_in(*one)) for one in answers] == [("150=I", "128=ONE"), ("150=8", "128=TWO")]
+
+
+async def test_a_later_connection_resends_rejects_with_their_routes():
+    of_node = (f"35=D|11=a|{ORDER}|59=2", "35=D|11=a", "35=G|11=b|41=a|38=-1", "35=q|11=q|530=3", "35=R")
+    of_engine = (f"35=D|11=a|{ORDER}|59=6", PAIR.format("l").replace("44=110", "44=110.001"))
+    async with Market() as market:
+        client = await market.log_on(target="RAFTBOOK")
+        first = await client.ask(*(f"{text}|115=F\\{place}" for place, text in enumerate(of_node + of_engine)))
+        later = await market.connect("alice", "RAFTBOOK")
+        later.number = client.number
+        resent = await later.ask("35=A|98=0|108=30", "35=2|7=2|16=0")
+        routes = [f"128=F\\{place}" for place in range(7)]
+        assert [*map(route_in, first)] == [*filter(None, map(route_in, resent))] == routes
+
+
+async def test_below_level_5_a_note_has_no_route_since_an_older_node_could_not_read_it():
+    node = MemoryNode(is_upgraded=False)
+    node.execute(RaiseLevel(SESSIONS_LEVEL))
+    async with Venue(node=node) as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        answers = await client.ask("35=D|11=a|115=ONE", f"35=D|11=a|{ORDER}|59=2|115=TWO")
+        assert [*map(route_in, answers)] == ["128=ONE", "128=TWO"]
+        outbox = node.state.exchange.sessions.get(1).outbox
+        assert [outbox.report(number).note.split("\x01")[0] for number in (1, 2)] == ["reject", "D"]
+
+
 def route_in(text: str) -> str:
     """It must stand in the header."""
-    route = re.match(r"35=\w+((?:\|(?:115|116|144|128|129|145)=[^|]*)*)", text)
+    route = re.match(r"35=\w+(?:\|43=Y\|122=[^|]*)?((?:\|(?:115|116|144|128|129|145)=[^|]*)*)", text)
     assert not re.search(r"\|(115|128)=", text[route.end() :])
     return route[1].lstrip("|")

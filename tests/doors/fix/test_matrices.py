@@ -2,6 +2,7 @@
 
 A row has what happens, and the messages that the client then gets. raftbook has no pending states, and no corrections
 of trades (J) or halts of single orders (K). An order that has ended stays so, which is the reject in C.1.c.
+In A.1.b, the order is expired where FIX has done for day, since it never trades again.
 """
 
 from __future__ import annotations
@@ -109,7 +110,7 @@ MATRICES = {
     ],
     "D.2.a two at once": [START, TEN, ([TO_80[0], TO_60[0]], TO_80[1], TO_60[1])],
     **{
-        f"D.2.c the {who} rejects the first of a chain": [
+        f"D.2.d the {who} rejects the first of a chain": [
             START,
             TEN,
             (
@@ -122,7 +123,7 @@ MATRICES = {
         ]
         for who, first in (("engine", replace("Y", "X", 80, OFF_TICK)), ("node", replace("Y", "X", -1)))
     },
-    "D.2.d the second is rejected": [
+    "D.2.c the second is rejected": [
         START,
         TEN,
         ([TO_80[0], replace("Z", "Y", 60, OFF_TICK)], TO_80[1], "Z Y reject partly 99"),

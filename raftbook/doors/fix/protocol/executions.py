@@ -14,7 +14,7 @@ from mypy_extensions import i64
 
 from raftbook.doors.fix.protocol import orders, tags
 from raftbook.doors.fix.protocol.codec import Field, digits_of, encoded, time_text, written
-from raftbook.fix_format.echoes import amount_in, fields_in, route_back
+from raftbook.fix_format.echoes import Routes, amount_in
 from raftbook.json_format.numbers import average_price, decimal_text, price_text
 from raftbook.json_format.pieces import NO_PIECE, Piece
 from raftbook.vocabulary import codes
@@ -174,10 +174,10 @@ def _amount_of(order: OrderState) -> str | None:
     return amount_in(tail.label)
 
 
-def route_of(order: OrderState) -> str:
+def route_of(order: OrderState, routes: Routes) -> str:
     """The fields that the header of its reports has."""
     tail: Any = order
-    return "" if tail.label is None else route_back(fields_in(tail.label))
+    return "" if tail.label is None else routes.of_label(tail.label)
 
 
 def is_filled_by_replace(report: SessionReport) -> bool:
@@ -214,10 +214,11 @@ def is_execution(report: bytes) -> bool:
 class ExecutionText:
     """Its methods return a message without header and trailer. `time_ns` is the time of the last `report`."""
 
-    __slots__ = ("_at", "_is_drop_copy", "_place", "_raw", "_route", "_status", "_time_text", "time_ns")
+    __slots__ = ("_at", "_is_drop_copy", "_place", "_raw", "_route", "_routes", "_status", "_time_text", "time_ns")
 
-    def __init__(self, *, is_drop_copy: bool = False) -> None:
+    def __init__(self, routes: Routes | None = None, *, is_drop_copy: bool = False) -> None:
         self._is_drop_copy = is_drop_copy
+        self._routes = None if is_drop_copy else routes
         self.time_ns: int = 0
         self._time_text = b""
         self._place = NO_PIECE
@@ -360,7 +361,7 @@ class ExecutionText:
         """The type, the list and the amount of the order that begins there. Few orders have a tail."""
         self._at = after_fields(self._raw, begin, 1)
         order = decode_order(self._raw[begin : self._at])
-        self._route = b"" if self._is_drop_copy else encoded(route_of(order))
+        self._route = b"" if self._routes is None else encoded(route_of(order, self._routes))
         more: list[Field] = [(tags.LIST_ID, order.client_list_id), (tags.CASH_ORDER_QTY, _amount_of(order))]
         return encoded(written([*_type_of(order), *more]))
 

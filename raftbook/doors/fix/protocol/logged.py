@@ -29,6 +29,7 @@ from raftbook.doors.fix.protocol.steps import Steps
 from raftbook.engine.session_commands import NAME_IN_USE
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.fix_format.echoes import short_label
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import (
     CancelAll,
@@ -45,6 +46,7 @@ from raftbook.vocabulary.types import (
     MOST_LIST_ORDERS,
     MOST_SESSIONS,
     MOST_SESSIONS_OF_ACCOUNT,
+    NOTE_ROUTE_LEVEL,
     SESSIONS_LEVEL,
     Reason,
     SessionType,
@@ -147,6 +149,8 @@ class LoggedSession:
         self._answered = _Answered()
         self._has_rejected = False
         """Whether the last message was rejected. Then any message may cause a report."""
+        self._has_routes = False
+        """Whether a request has had a route."""
         self._most_unsent = 1
         self._is_ending = self._has_logged_off = False
 
@@ -339,14 +343,16 @@ class LoggedSession:
         self._has_rejected = True
         kept, log, reports = self._accepted.kept, self._log, self._accepted.reports
         numbers = kept.session_id, kept.connection, next_incoming
+        route = self._session.route
+        label = short_label(route) if route and log.exchange.feature_level >= NOTE_ROUTE_LEVEL else None
         if isinstance(refused, Reject):
-            reports.keep_route(refused.number, self._session.route)
+            reports.routes.keep(refused.number, route)
         if isinstance(refused, Refusal) and refused.kind in CHANGE_KINDS:
             self._steps.add(
-                lambda: SessionRefusal(*numbers, note_of(with_order(refused, log.exchange, numbers[0], reports)))
+                lambda: SessionRefusal(*numbers, note_of(with_order(refused, log.exchange, numbers[0], reports), label))
             )
         else:
-            self._steps.add(SessionRefusal(*numbers, note_of(refused)))
+            self._steps.add(SessionRefusal(*numbers, note_of(refused, label)))
         self._accepted.mark(sends_reports=True)
 
     def _take_request(self, message: Message, kept: KeptSession, next_incoming: int) -> None:
@@ -355,9 +361,10 @@ class LoggedSession:
             request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, detail)
         if isinstance(request, OrderRequest) and (message.has_rare_fields() or message.first_of(COMPLETED_TAGS)):
             request = self._completion.of(request, message, self._log.exchange, kept)
-        if message.kind != kinds.NEW_ORDER_SINGLE:
+        self._has_routes = self._has_routes or self._session.route != ""
+        if self._has_routes:
             name = message.text(tags.LIST_ID if message.kind == kinds.NEW_ORDER_LIST else tags.CL_ORD_ID)
-            self._accepted.reports.keep_route(name, self._session.route)
+            self._accepted.reports.routes.keep(name, self._session.route)
         if not isinstance(request, OrderRequest):
             self.reject(request, next_incoming)
             return

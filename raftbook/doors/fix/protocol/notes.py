@@ -1,6 +1,7 @@
 """A refusal that a node has decided on, as the log keeps it: a short ASCII text. Any node can report it.
 
 The values stand between SOH, with backslash escapes for all but printable ASCII. Long ones are cut.
+From NOTE_ROUTE_LEVEL on, a label with the route of the request (echoes.py) can stand before them.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from typing import Final
 from raftbook.doors.fix.protocol.codec import SOH
 from raftbook.doors.fix.protocol.orders import CHANGE_KINDS, Named, Refusal
 from raftbook.doors.fix.protocol.service import Reject
+from raftbook.fix_format.echoes import LABEL_PREFIX
 from raftbook.vocabulary.types import NOTE_PATTERN
 
 _REJECT: Final = "reject"
@@ -17,7 +19,7 @@ _REJECT: Final = "reject"
 _ESCAPES: Final = "unicode_escape"
 
 
-def note_of(refused: Refusal | Reject) -> str:
+def note_of(refused: Refusal | Reject, label: str | None = None) -> str:
     if isinstance(refused, Reject):
         values: list[object] = [_REJECT, *refused]
     else:
@@ -27,14 +29,19 @@ def note_of(refused: Refusal | Reject) -> str:
     texts = ["" if value is None else str(value) for value in values]
     while True:
         escaped = [text.encode(_ESCAPES).decode() for text in texts]
-        if NOTE_PATTERN.fullmatch(note := SOH.join(escaped)):
+        if NOTE_PATTERN.fullmatch(note := SOH.join(escaped if label is None else [label, *escaped])):
             return note
         longest = escaped.index(max(escaped, key=len))
         texts[longest] = texts[longest][: len(texts[longest]) * 7 // 8]
 
 
+def label_in(note: str) -> str | None:
+    return note.partition(SOH)[0] if note.startswith(LABEL_PREFIX) else None
+
+
 def read_note(note: str) -> Refusal | Reject:
-    first, *texts = [text.encode().decode(_ESCAPES) for text in note.split(SOH)]
+    values = note.split(SOH)[0 if label_in(note) is None else 1 :]
+    first, *texts = [text.encode().decode(_ESCAPES) for text in values]
     if first == _REJECT:
         number, kind, tag, reason, text = texts
         return Reject(int(number), kind, int(tag) if tag else None, int(reason), text)

@@ -13,7 +13,7 @@ from mypy_extensions import mypyc_attr
 
 from raftbook.doors.fix.protocol import kinds, tags
 from raftbook.doors.fix.protocol.codec import MISSING, SECOND_NS, WRONG_VALUE, FieldError, Message
-from raftbook.fix_format.echoes import label_of, routing_fields
+from raftbook.fix_format.echoes import label_of
 from raftbook.fix_format.fields import problem_in
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
@@ -176,7 +176,7 @@ class Refusal(NamedTuple):
     """A refused request of this `kind`. `named` has one item, except for a list.
 
     `reference` is the OrigClOrdID of a cancel or replace, the ListID of a list, and tag 530 of a mass cancel. For a
-    new order, it is a label (echoes.py) with its quantity and its route.
+    new order, it is a label (echoes.py) with its quantity.
     `order` is the OrderID and the OrdStatus of the order that a cancel or replace names, if the session has it.
     """
 
@@ -228,8 +228,7 @@ def refusal_of(message: Message, reason: str, detail: str) -> Refusal:
     """Raises FieldError if a field is at fault that the answer repeats."""
     kind = message.kind
     if kind == kinds.NEW_ORDER_SINGLE:
-        echo = label_of([*_quantities_of(message), *routing_fields(message.fields())])
-        return Refusal(kind, (_named_order(message),), echo, reason, detail)
+        return Refusal(kind, (_named_order(message),), label_of(_quantities_of(message)), reason, detail)
     if kind == kinds.NEW_ORDER_LIST:
         named = tuple([_named_order(part) for part in _orders_of(message)])
         return Refusal(kind, named, message.name(tags.LIST_ID), reason, detail)

@@ -1,7 +1,7 @@
 """Turns the reports of an outbox into messages. They have only tags and values of standard FIX 4.4.
 
-A message follows from the outbox, so every node makes the same one, also for a resend. Only the route of an answer
-without an order is known to one connection alone.
+A message follows from the outbox, so every node makes the same one, also for a resend. Only a route that the log does
+not have is known to one connection alone.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from raftbook.doors.fix.protocol.executions import (
     route_of,
     status_of,
 )
-from raftbook.doors.fix.protocol.notes import read_note
+from raftbook.doors.fix.protocol.notes import label_in, read_note
 from raftbook.doors.fix.protocol.orders import Named, Refusal
 from raftbook.doors.fix.protocol.service import Reject
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.engine.sessions.session import Session as KeptSession
-from raftbook.fix_format.echoes import fields_in, label_of, route_back, routing_fields
+from raftbook.fix_format.echoes import LABEL_PREFIX, Routes, fields_in, label_of
 from raftbook.json_format.numbers import decimal_text
 from raftbook.vocabulary import codes
 from raftbook.vocabulary.cbor import HEAD_SIZES, NULL, UNSIGNED, CborReader
@@ -46,7 +46,6 @@ NO_ORDER: Final = "NONE"
 LOOK_BACK: Final = 1_000
 """How many reports are searched for an OrigClOrdID that the engine does not know."""
 _LONGEST_CHAIN: Final = 16
-_MOST_ROUTES: Final = 20_000
 _NOT_CURRENT: Final = "the request does not name the current ClOrdID of the order; send it again with this OrigClOrdID"
 _NOTHING_TRADED: Final[list[Field]] = [(tags.LEAVES_QTY, 0), (tags.CUM_QTY, 0), (tags.AVG_PX, 0)]
 _REJECTED_STATE: Final = written([(tags.ORD_STATUS, REJECTED), *_NOTHING_TRADED])
@@ -90,25 +89,15 @@ _ORDER_REJECT_REASONS: Final[dict[str, int]] = {
 class Reports:
     """For the reports in the outbox of one session. A snapshot replaces the outbox, so each method takes it."""
 
-    __slots__ = ("_account", "_executions", "_filled", "_routes", "_searched_end")
+    __slots__ = ("_account", "_executions", "_filled", "_searched_end", "routes")
 
     def __init__(self, kept: KeptSession) -> None:
         self._account = kept.account
-        self._executions = ExecutionText(is_drop_copy=kept.is_drop_copy)
-        self._routes: dict[str | int, str] = {}
+        self.routes = Routes()
+        self._executions = ExecutionText(self.routes, is_drop_copy=kept.is_drop_copy)
         self._filled: dict[int, int] = {}
         """The orders that a replace has filled, with the number of that report. It covers those before the next."""
         self._searched_end = 0
-
-    def keep_route(self, request: str | int, route: str) -> None:
-        """For answers that no order carries. `request` is a ClOrdID, a ListID, or the MsgSeqNum of a Reject."""
-        routes = self._routes
-        if route:
-            if len(routes) >= _MOST_ROUTES:
-                self._routes = routes = dict([*routes.items()][_MOST_ROUTES // 2 :])
-            routes[request] = route
-        elif routes:
-            routes.pop(request, None)
 
     def numbered(
         self, number: int, outbox: Outbox, report_number: int, instruments: Mapping[str, Instrument]
@@ -145,15 +134,16 @@ class Reports:
         if report.note is None and report.command is None:
             assert order is not None, "all other reports answer a copy of an order"
             name, asked = report.name or order.client_order_id, order.client_order_id
-            return route_of(order), status_report(order, report.timestamp, instruments[order.symbol], name, (), asked)
+            route = self.routes.by_request.get(asked) or route_of(order, self.routes)
+            return route, status_report(order, report.timestamp, instruments[order.symbol], name, (), asked)
         exec_id = f"{report.log_index}-{report.event_number}"
         if report.command is not None and report.canceled_count is not None:
             command = decode_command(report.command)
             assert isinstance(command, CancelAll)
-            return self._routes.get(report.name or "", ""), _mass_cancel_report(command, report, exec_id)
+            return self._route_of(report, report.name or ""), _mass_cancel_report(command, report, exec_id)
         refused = _refused_in(report)
         if isinstance(refused, Reject):
-            return self._routes.get(refused.number, ""), refused.message()
+            return self._route_of(report, refused.number), refused.message()
         if refused.kind in _RESPONSE_TO and order is None and refused.order is None:
             earlier = _last_report_of(refused.reference or "", outbox, report_number)
             if earlier is not None and earlier.order is not None:
@@ -161,10 +151,21 @@ class Reports:
                 detail = _NOT_CURRENT if refused.reason == Reason.UNKNOWN_ORDER else refused.detail
                 refused = refused._replace(reference=earlier.name, detail=detail)
         message = _refusal_report(refused, exec_id, report.timestamp, self._account, order, instruments)
-        if refused.kind == kinds.NEW_ORDER_SINGLE:
-            return route_back(fields_in(refused.reference)), message
         request = refused.reference if refused.kind == kinds.NEW_ORDER_LIST else refused.named[0].client_order_id
-        return self._routes.get(request or "") or ("" if order is None else route_of(order)), message
+        route = self._route_of(report, request or "")
+        if not route and order is not None and refused.kind in _RESPONSE_TO:
+            route = route_of(order, self.routes)
+        return route, message
+
+    def _route_of(self, report: SessionReport, request: str | int) -> str:
+        """That of the request which the report answers. Its note or its new orders have it, or else the connection."""
+        label = None if report.note is None else label_in(report.note)
+        is_copy = report.reason == Reason.DUPLICATE_CLIENT_ORDER_ID  # It has the label of the other order.
+        if report.command is not None and LABEL_PREFIX.encode() in report.command and not is_copy:
+            command = decode_command(report.command)
+            first = command.orders[0] if isinstance(command, NewList) else command
+            label = first.label if isinstance(first, NewOrder) else None
+        return self.routes.of_label(label) or self.routes.by_request.get(request, "")
 
 
 def messages_of(kept: KeptSession, instruments: Mapping[str, Instrument]) -> list[Outgoing]:
@@ -287,7 +288,7 @@ def _refusal_of(raw: bytes, name: str, reason: str, detail: str | None) -> Refus
     if isinstance(command, NewOrder):
         amount = command.spend or command.proceeds
         tag, size = (tags.ORDER_QTY, command.quantity) if amount is None else (tags.CASH_ORDER_QTY, amount)
-        echo = [(str(tag), decimal_text(size.mantissa, size.decimals)), *routing_fields(fields_in(command.label))]
+        echo = [(str(tag), decimal_text(size.mantissa, size.decimals))]
         order = Named(command.client_order_id, command.symbol, SIDE_VALUES[command.side])
         return Refusal(kinds.NEW_ORDER_SINGLE, (order,), label_of(echo), reason, detail)
     if isinstance(command, NewList):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 from raftbook.doors.fix.protocol import orders, tags
 from raftbook.doors.fix.protocol.codec import Field, Message, Outgoing, time_text
@@ -11,13 +11,13 @@ from raftbook.doors.fix.protocol.orders import Named, OrderRequest, Refusal, ref
 from raftbook.doors.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.sessions.session import Session as KeptSession
-from raftbook.fix_format.echoes import label_of, routing_fields
-from raftbook.fix_format.fields import Fields, problem_with_assets
+from raftbook.fix_format.echoes import route_back, short_label
+from raftbook.fix_format.fields import problem_with_assets
 from raftbook.json_format.numbers import decimal_text
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, Number, OrderStatus, OrderType, Reason, TimeInForce
+from raftbook.vocabulary.types import Number, OrderStatus, OrderType, Reason, TimeInForce
 
 _NO_SYMBOL: Final = "[N/A]"
 _UNDISCLOSED: Final = "7"
@@ -87,7 +87,6 @@ def with_order(refusal: Refusal, exchange: Exchange, session_id: int, reports: R
 COMPLETED_TAGS: Final = [tags.ORDER_ID, tags.CASH_ORDER_QTY, tags.EXPIRE_TIME, tags.STOP_PX, tags.PEG_OFFSET_VALUE]
 """A request needs `Completion` only if it has one of these, or rare fields."""
 _MOST_NAMES: Final = 20_000
-_LONG_ROUTE: Final = "tags 115, 116, 144, 128, 129 and 145 are too long to keep with the order; use shorter names"
 
 
 class Completion:
@@ -124,16 +123,19 @@ class Completion:
         if instrument and (problem := problem_with_assets(fields, instrument.base_asset, instrument.quote_asset)):
             return refusal_of(message, Reason.INVALID_ORDER, problem)
         if isinstance(command, NewOrder | NewList):
-            labeled = [_labeled(one, fields) for one in (command.orders if isinstance(command, NewList) else [command])]
-            if any(one.label and not CLIENT_ORDER_ID_PATTERN.fullmatch(one.label) for one in labeled):
-                return refusal_of(message, Reason.INVALID_ORDER, _LONG_ROUTE)
+            new = command.orders if isinstance(command, NewList) else [command]
+            labeled = [_labeled(one, route_back(fields), exchange, kept) for one in new]
             request.command = command._replace(orders=tuple(labeled)) if isinstance(command, NewList) else labeled[0]
         return request
 
 
-def _labeled(order: NewOrder, fields: Fields) -> NewOrder:
+def _labeled(order: NewOrder, route: str, exchange: Exchange, kept: KeptSession) -> NewOrder:
+    """A copy of an order gets the label of that order. So it is still a copy if it comes by another route."""
+    known: Any = exchange.order(kept.names[order.client_order_id]) if order.client_order_id in kept.names else None
+    if known is not None:
+        return order._replace(label=known.label)
     amount = [] if order.spend is None else [(str(tags.CASH_ORDER_QTY), decimal_text(*order.spend))]
-    label = label_of([*amount, *routing_fields(fields)])
+    label = short_label(route, amount)
     return order if label is None else order._replace(label=label)
 
 
