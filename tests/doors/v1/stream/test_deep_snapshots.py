@@ -12,7 +12,8 @@ from tests.support.sample_orders import order
 from tests.support.stream_client import open_stream
 
 DEEP_BOOK = {"channel": "l3", "symbol": "ACME"}
-ORDER_COUNT = 757
+ORDER_COUNT = 1_757
+"""Their snapshot has more than 64 KiB, so its frame is sent in pieces."""
 
 
 @pytest.fixture(params=["by the loop", "by a child"])
